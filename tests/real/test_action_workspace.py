@@ -49,6 +49,15 @@ class Machine:
     github: FakeGithub
     variables: dict[str, str]
 
+    def break_setup_python(self) -> None:
+        """Let that action fail, as on most distributions, which leaves the runner's own Python."""
+        stand_in = self.runner.home / "stand_ins/actions/setup-python"
+        failing = {"runs": {"using": "composite", "steps": [shell("false")]}}
+        (stand_in / "action.yml").write_text(json.dumps(failing))
+        (stand_in / "python3").write_text(f"#!/bin/sh\necho {stand_in}/python-without-installs")
+        (stand_in / "python3").chmod(0o755)
+        self.variables["PATH"] = f"{stand_in}:{os.environ['PATH']}"
+
     def leave_workspace(self, ref: str, commit: str) -> Step:
         """Return a step that stands for an earlier job, whose clone stays in the workspace."""
         return shell(
@@ -186,7 +195,10 @@ async def test_another_user_can_own_the_workspace(machine: Machine) -> None:
     assert any(machine.runner.caches.iterdir())
 
 
-async def test_a_merge_queue_gets_its_target_branch(machine: Machine) -> None:
+async def test_a_merge_queue_gets_its_target_branch_with_the_runners_python(
+    machine: Machine,
+) -> None:
+    machine.break_setup_python()
     ref = f"refs/heads/gh-readonly-queue/main/pr-7-{machine.branches.main}"
     sha = machine.branches.merge
     machine.branches.git("update-ref", ref, sha)
@@ -220,16 +232,3 @@ async def test_a_stacked_pull_request_gets_its_trunk(machine: Machine, is_in_eve
     assert "foretell / plan" in read_statuses(machine.github, branches.head), process.stdout
     (comment,) = machine.github.comments.values()
     assert f"compared with {branches.main[:7]}" in comment.body
-
-
-async def test_the_runners_python_is_the_fallback(machine: Machine) -> None:
-    stand_in = machine.runner.home / "stand_ins/actions/setup-python"
-    failing = {"runs": {"using": "composite", "steps": [shell("false")]}}
-    (stand_in / "action.yml").write_text(json.dumps(failing))
-    (stand_in / "python3").write_text(f"#!/bin/sh\necho {stand_in}/python-without-installs")
-    (stand_in / "python3").chmod(0o755)
-    machine.variables["PATH"] = f"{stand_in}:{os.environ['PATH']}"
-
-    process = await machine.plan("opened", CHECKOUT, ACTION)
-
-    assert "Updated pull request 7" in process.stdout

@@ -5,9 +5,9 @@ import shlex
 from pathlib import Path
 from string import Template
 
-from tests.support.forges.apply_workflow import WORKFLOW, start
+from foretell.cli.app import run
+from tests.support.forges.apply_workflow import KEY, WORKFLOW
 from tests.support.forges.gitea_server import REVIEWER, Gitea, GiteaPullRequest
-from tests.support.waiting import TIMEOUT
 from tests.support.walkthrough import read_section
 
 GUIDE = read_section("guides/ci.md", "Use a branch for each environment")
@@ -16,7 +16,7 @@ PLAN, APPLY = re.findall(r"```sh\nforetell (.*)", GUIDE)
 
 
 def test_each_merge_applies_only_its_branchs_environment(
-    gitea: Gitea, real_tool, tmp_path: Path
+    gitea: Gitea, real_tool, tmp_path: Path, monkeypatch
 ) -> None:
     states = tmp_path / "states"
     for workspace in ("staging", "prod"):
@@ -34,11 +34,19 @@ def test_each_merge_applies_only_its_branchs_environment(
     def run_job(command: str) -> None:
         job = repository.take_job()
         job.check_out("0")
-        job.variables["FORETELL_TERRAFORM"] = str(real_tool("tofu"))
+        job.variables |= {
+            "GITHUB_TOKEN": job.context["token"],
+            "FORETELL_CACHE_DIR": str(tmp_path / "cache"),
+            "FORETELL_DATA_DIR": str(job.checkout.parent / "data"),
+            "FORETELL_PLAN_KEY": KEY,
+            "FORETELL_TERRAFORM": str(real_tool("tofu")),
+        }
         line = Template(command).substitute(job.variables, GITHUB_REF_NAME=job.context["ref_name"])
-        process = start(job, tmp_path / "cache", *shlex.split(line))
-        output, _ = process.communicate(timeout=TIMEOUT)
-        assert process.returncode == 0, output
+        with monkeypatch.context() as runner:
+            for name, value in job.variables.items():
+                runner.setenv(name, value)
+            runner.chdir(job.checkout)
+            assert run(shlex.split(line)) == 0
 
     def promote(head: str, base: str) -> set[str]:
         """Plan, approve, merge and apply. Return the workspaces that have the resource."""

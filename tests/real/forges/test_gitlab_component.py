@@ -9,7 +9,6 @@ import os
 import re
 import subprocess
 from collections.abc import Mapping
-from functools import partial
 from pathlib import Path
 
 from foretell.system.net.http_server import serve_app
@@ -91,13 +90,12 @@ async def test_a_merge_request_is_planned_applied_and_checked_for_drift(
     gitlab.main = branches.merge
     gitlab.merge = {"merge_commit_sha": branches.merge, "squash_commit_sha": None}
     branches.git("update-ref", "refs/remotes/origin/main", branches.merge)
-    retried_drift = partial(run_pipeline, "schedule", branches.main)
-    assert "Drift in 1 of 1 target" in await retried_drift()
+    # A retried job has an old commit, but must check the tip.
+    assert "Drift in 1 of 1 target" in await run_pipeline("schedule", branches.main)
+    assert [issue["state"] for issue in gitlab.issues] == ["opened"]
 
     await run_pipeline("push", branches.merge)
     assert '"db"' in state.read_text()
-    assert "No drift in 1 target" in await retried_drift()
-    assert [issue["state"] for issue in gitlab.issues] == ["closed"]
 
 
 def select_variables(

@@ -46,6 +46,7 @@ from tests.support.server import installation
 from tests.support.server.installation import (
     FORETELL,
     Installation,
+    Server,
     make_inventory,
     open_installation,
     put_inventory,
@@ -341,24 +342,6 @@ async def installed(
         assert_no_password("".join(each.output + each.log.read_text() for each in opened.servers))
 
 
-async def test_a_server_reaches_all_hosts_of_its_sign_in_provider(
-    company: Company, provider: Provider, installed: Installation
-) -> None:
-    server = installed.serve("--port", "8080")
-
-    async with httpx.AsyncClient(base_url=server.address, trust_env=False, timeout=TIMEOUT) as user:
-        start = await user.get("/login/start")
-        assert start.is_redirect, server.log.read_text()
-        query = httpx.URL(start.headers["location"]).params
-        provider.nonce = query["nonce"]
-        answer = {"code": "code", "state": query["state"]}
-        page = await user.get(query["redirect_uri"], params=answer, follow_redirects=True)
-
-    assert page.is_success, page.text
-    assert "kim" in page.text
-    assert set(company.take_requests()) == on_443(LOGIN, KEYS, TOKENS, PEOPLE)
-
-
 async def test_without_the_setting_a_server_uses_the_proxy_only_for_the_issuer(
     company: Company, provider: Provider, installed: Installation
 ) -> None:
@@ -375,8 +358,18 @@ async def test_without_the_setting_a_server_uses_the_proxy_only_for_the_issuer(
     assert set(company.take_requests()) == on_443(LOGIN)
 
 
-async def test_a_server_plans_in_argo_cd_and_hcp_terraform(
-    company: Company, installed: Installation, tmp_path: Path
+async def sign_in(server: Server, provider: Provider) -> httpx.Response:
+    async with httpx.AsyncClient(base_url=server.address, trust_env=False, timeout=TIMEOUT) as user:
+        start = await user.get("/login/start")
+        assert start.is_redirect, server.log.read_text()
+        query = httpx.URL(start.headers["location"]).params
+        provider.nonce = query["nonce"]
+        answer = {"code": "code", "state": query["state"]}
+        return await user.get(query["redirect_uri"], params=answer, follow_redirects=True)
+
+
+async def test_a_server_reaches_its_sign_in_provider_argo_cd_and_hcp_terraform(
+    company: Company, provider: Provider, installed: Installation, tmp_path: Path
 ) -> None:
     argo_cd = FakeArgoCD({"token": ADMIN})
     config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}}
@@ -411,12 +404,19 @@ async def test_a_server_plans_in_argo_cd_and_hcp_terraform(
     ]
     inventory["deployments"][0]["plan"] = {"enabled": True}
     server = installed.serve(
+        "--port",
+        "8080",
         SERVICE_TOKEN="token",
         FORETELL_TERRAFORM_CLOUD_HOSTS=TERRAFORM,
         FORETELL_TERRAFORM_REPOSITORIES=GIT_URL,
     )
-    put_inventory(server, inventory)
 
+    page = await sign_in(server, provider)
+    assert page.is_success, page.text
+    assert "kim" in page.text
+    assert set(company.take_requests()) == on_443(LOGIN, KEYS, TOKENS, PEOPLE)
+
+    put_inventory(server, inventory)
     with serve_git(tmp_path / "git") as git_address:
         async with (
             serve_app(argo_cd.app, "127.0.0.1", 0) as argo_cd_address,
