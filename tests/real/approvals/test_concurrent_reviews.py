@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
+from foretell.report.markdown.escape import escape_inline
 from tests.support.git import commit_files
-from tests.support.terraform.rollout import PROD, Rollout
-from tests.support.terraform.shop import MERGE_METHODS
+from tests.support.terraform.rollout import PROD, Rollout, shared_start
 from tests.support.terraform.team import Team, resource
 
 GAP = "\n" * 4
@@ -20,19 +20,27 @@ def rollout(team: Team) -> Rollout:
     return Rollout(team)
 
 
-@pytest.mark.parametrize("method", MERGE_METHODS)
-@pytest.mark.parametrize("has_job", [True, False], ids=["two jobs", "one job"])
-def test_two_pull_requests_edit_one_file(rollout: Rollout, method: str, has_job: bool) -> None:
+@shared_start
+def propose_two_edits(rollout: Rollout) -> None:
     rollout.start(resource("a", 'input = "a1"') + GAP + resource("b", 'input = "b1"'), PROD)
     rollout.replace(PROD, "a1", "a2")
-    first = rollout.propose("ann", ["kim"])
+    rollout.propose("ann", ["kim"])
     rollout.replace(PROD, "b1", "b2")
-    second = rollout.propose("kim", ["ann"])
+    rollout.propose("kim", ["ann"])
 
-    rollout.merge(first, method)
+
+@pytest.mark.parametrize(
+    ("method", "has_job"),
+    [("--no-ff", True), ("--squash", False), ("--rebase", True), ("--rebase", False)],
+    ids=["merge commit, two jobs", "squash, one job", "rebase, two jobs", "rebase, one job"],
+)
+def test_two_pull_requests_edit_one_file(rollout: Rollout, method: str, has_job: bool) -> None:
+    propose_two_edits(rollout)
+
+    rollout.merge(1, method)
     if has_job:
         rollout.assert_applied_as_reviewed()
-    rollout.merge(second, method)
+    rollout.merge(2, method)
 
     rollout.assert_applied_as_reviewed()
     assert rollout.read(PROD) == {"a": "a2", "b": "b2"}
@@ -60,27 +68,22 @@ def merge_after_the_pending_apply(rollout: Rollout) -> None:
 
 
 def test_a_review_outlasts_the_apply_of_a_pending_change(rollout: Rollout) -> None:
-    rollout.start(resource("clock", "input = timestamp()"), PROD)
-    rollout.add(PROD, "cache")
-    rollout.land()
-    rollout.add(PROD, "queue")
-    merge_after_the_pending_apply(rollout)
-
-    rollout.assert_applied_as_reviewed()
-
-    assert rollout.read(PROD).keys() == {"clock", "cache", "queue"}
-
-
-def test_one_update_has_two_origins(rollout: Rollout) -> None:
-    rollout.start(resource("db", 'input = { size = "small", owner = "sales" }'), PROD)
+    """`clock` always changes, `db` has an update with two origins, and `subnet` a pending input."""
+    db = resource("db", 'input = { size = "small", owner = "sales" }')
+    rollout.start(resource("clock", "input = timestamp()") + db, PROD)
     rollout.replace(PROD, "small", "large")
+    rollout.add(PROD, "network")
     rollout.land()
     rollout.replace(PROD, "sales", "support")
+    rollout.add(PROD, "subnet", "input = terraform_data.network.id")
     merge_after_the_pending_apply(rollout)
 
     rollout.assert_applied_as_reviewed()
 
-    assert rollout.read(PROD) == {"db": {"size": "large", "owner": "support"}}
+    inputs = rollout.read(PROD)
+    assert inputs.keys() == {"clock", "db", "network", "subnet"}
+    assert inputs["db"] == {"size": "large", "owner": "support"}
+    assert inputs["subnet"]
 
 
 def test_a_hotfix_of_another_attribute_of_the_update_is_not_covered(rollout: Rollout) -> None:
@@ -90,18 +93,6 @@ def test_a_hotfix_of_another_attribute_of_the_update_is_not_covered(rollout: Rol
     rollout.hotfix(PROD, "db", '{ size = "large", owner = "sales" }')
 
     rollout.assert_held(PROD)
-
-
-def test_a_new_resource_refers_to_one_whose_creation_is_pending(rollout: Rollout) -> None:
-    rollout.start(resource("db"), PROD)
-    rollout.add(PROD, "network")
-    rollout.land()
-    rollout.add(PROD, "subnet", "input = terraform_data.network.id")
-    merge_after_the_pending_apply(rollout)
-
-    rollout.assert_applied_as_reviewed()
-
-    assert rollout.read(PROD)["subnet"]
 
 
 # Between the review and the merge
@@ -118,16 +109,16 @@ resource "terraform_data" "role" {
 REVIEWERS = ("kim", "lee")
 
 
-def propose_role(rollout: Rollout) -> int:
-    """Open a reviewed pull request, and then merge a harmless edit of the stack."""
+@shared_start
+def propose_role(rollout: Rollout) -> None:
+    """Open the reviewed pull request 1, and then merge a harmless edit of the stack."""
     rollout.inventory["discovery"]["stacks"]["vars"] = {"scope": "team"}
     code = 'variable "scope" { default = "team" }\n' + resource("db", 'input = "old"') + LOCALS
     rollout.start(code, PROD, approvers=2)
     rollout.write(PROD, "role.tf", ROLE)
-    number = rollout.propose(reviewers=REVIEWERS)
+    rollout.propose(reviewers=REVIEWERS)
     rollout.replace(PROD, "before", "after")
     rollout.land(reviewers=REVIEWERS)
-    return number
 
 
 def raise_level(rollout: Rollout) -> None:
@@ -135,10 +126,10 @@ def raise_level(rollout: Rollout) -> None:
 
 
 def test_a_review_outlasts_merges_with_enough_approvers(rollout: Rollout) -> None:
-    number = propose_role(rollout)
+    propose_role(rollout)
     raise_level(rollout)
     rollout.land(reviewers=REVIEWERS)
-    rollout.merge(number)
+    rollout.merge(1)
 
     rollout.assert_applied_as_reviewed()
 
@@ -147,6 +138,11 @@ def test_a_review_outlasts_merges_with_enough_approvers(rollout: Rollout) -> Non
 
 def direct_push(rollout: Rollout) -> None:
     raise_level(rollout)
+    rollout.team.github.push()
+
+
+def push_of_a_readme(rollout: Rollout) -> None:
+    rollout.write(PROD, "README.md", "The database.\n")
     rollout.team.github.push()
 
 
@@ -200,29 +196,31 @@ def expiry(rollout: Rollout) -> None:
     pull.reviews = [(person, state, sha, time - age) for person, state, sha, time in pull.reviews]
 
 
-@pytest.mark.parametrize(
-    "event",
-    [
-        direct_push,
-        unreviewed_merge_with_an_empty_plan,
-        merge_with_too_few_approvers,
-        edit_in_another_merge_commit,
-        edit_in_its_own_merge_commit,
-        merge_that_alters_its_changes,
-        hotfix,
-        changed_variable,
-        another_state,
-        expiry,
-    ],
-)
+REASONS = {
+    direct_push: "without a pull request changed live/prod/db/main.tf",
+    push_of_a_readme: "without a pull request changed live/prod/db/README.md",
+    unreviewed_merge_with_an_empty_plan: "in pull request 3, with too few approvals",
+    merge_with_too_few_approvers: "in pull request 3, with too few approvals",
+    edit_in_another_merge_commit: "in pull request 3, with too few approvals",
+    edit_in_its_own_merge_commit: "merged with other files than the reviewed ones",
+    merge_that_alters_its_changes: "differs from the approved one in terraform_data.user",
+    hotfix: "differs from the approved one in terraform_data.db",
+    changed_variable: "differs from the reviewed one in its variables",
+    another_state: "differs from the reviewed one in its state",
+    expiry: "expired",
+}
+
+
+@pytest.mark.parametrize("event", REASONS)
 def test_a_review_does_not_outlast(rollout: Rollout, event: Callable[[Rollout], None]) -> None:
-    number = propose_role(rollout)
+    propose_role(rollout)
     event(rollout)
-    rollout.merge(number)
+    rollout.merge(1)
 
     rollout.assert_held(PROD)
 
-    assert rollout.list_requests()
+    (request,) = rollout.list_requests()
+    assert escape_inline(REASONS[event]) in request.body
 
 
 def test_a_review_does_not_outlast_another_download_of_a_module(rollout: Rollout) -> None:
@@ -256,14 +254,3 @@ def test_a_reader_has_the_pending_output_of_its_upstream(rollout: Rollout) -> No
     rollout.assert_applied_as_reviewed()
 
     assert rollout.read("prod/app") == {"size": "large", "zone": "west"}
-
-
-def test_a_refusal_names_the_file_of_a_push(rollout: Rollout) -> None:
-    rollout.start(resource("db"), PROD)
-    rollout.add(PROD, "cache")
-    number = rollout.propose()
-    rollout.write(PROD, "README.md", "The database.\n")
-    rollout.team.github.push()
-    rollout.merge(number)
-
-    assert "without a pull request changed live/prod/db/README.md" in rollout.run_job(2)

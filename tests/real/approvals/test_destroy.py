@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.terraform.rollout import shared_start
 from tests.support.terraform.team import LIST, ROOT, Team, backend, resource
 
 GUESSES = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}\n'
@@ -26,6 +27,44 @@ OUTPUT = 'output "id" { value = "the id" }\n'
 def find_line(comment: str) -> str:
     (line,) = re.findall(r"only if nothing else uses them, add `(.*?)`", comment)
     return f"{line}\n"
+
+
+def apply_by_hand(team: Team, name: str) -> None:
+    team.stacks.apply(team.shop.tool, "dev", [name])
+    shutil.rmtree(team.stacks.directory / "live/dev" / name / ".terraform")
+
+
+def approve_offered(team: Team) -> None:
+    """Approve the plans that the last job has offered, and run the job again."""
+    for number in range(1, team.number + 1):
+        team.github.react(number)
+    team.shop.run("apply", None)
+
+
+@shared_start
+def deploy_db(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+
+
+@shared_start
+def deploy_db_and_dns(team: Team, inventory: str) -> None:
+    team.stacks.write("foretell.yaml", inventory)
+    team.write("db")
+    team.write("dns")
+    team.deploy()
+
+
+@shared_start
+def deploy_unit(team: Team) -> None:
+    team.write_unit("db")
+    team.deploy()
+
+
+@shared_start
+def deploy_unit_with_unknown_key(team: Team) -> None:
+    team.write_unit("db", config=team.use_unknown_key("db"))
+    team.deploy()
 
 
 # Without a request.
@@ -87,8 +126,7 @@ def test_a_removed_stack_without_a_list_of_resources(team: Team, state: str) -> 
 
 
 def test_a_rename_with_an_edit_leaves_the_old_copy_of_the_state_alone(team: Team) -> None:
-    team.write_unit("db")
-    team.deploy()
+    deploy_unit(team)
 
     shutil.copy(team.states / "db", team.states / "orders")
     team.remove("db")
@@ -122,9 +160,8 @@ def test_an_older_pull_request_does_not_destroy_what_a_newer_one_removes(team: T
 
 
 def test_the_original_of_a_copy_with_an_unknown_address_is_not_destroyed(team: Team) -> None:
+    deploy_unit_with_unknown_key(team)
     config = team.use_unknown_key("db")
-    team.write_unit("db", config=config)
-    team.deploy()
     team.write_unit("copy", resource("db"), config=config)
     team.merge()
 
@@ -140,10 +177,7 @@ def test_the_original_of_a_copy_with_an_unknown_address_is_not_destroyed(team: T
 
 @pytest.mark.parametrize("inventory", [LIST, GUESSES], ids=["listed", "detected"])
 def test_the_line_of_the_warning_destroys_the_stack(team: Team, inventory: str) -> None:
-    team.stacks.write("foretell.yaml", inventory)
-    team.write("db")
-    team.write("dns")
-    team.deploy()
+    deploy_db_and_dns(team, inventory)
     team.remove("db", "dns")
     warning = next(line for line in team.propose().splitlines() if "live/dev/db" in line)
 
@@ -152,7 +186,7 @@ def test_the_line_of_the_warning_destroys_the_stack(team: Team, inventory: str) 
     team.github.merge(2, "--squash")
     team.shop.run("apply", 2)
     assert team.list_resources("db") == ["db"], "a review isn't enough"
-    team.approve_all()
+    approve_offered(team)
 
     assert "### Foretell: db is destroyed\n" in comment
     assert re.match(r"### Foretell: plan \w+ to destroy db / dev\n", team.github.read(2)[-1])
@@ -184,11 +218,14 @@ def test_one_environment_is_destroyed(team: Team, is_listed: bool) -> None:
     assert list(map(team.list_resources, ("dev", "staging", "prod"))) == [[], ["db"], ["db"]]
 
 
-def write_dependent_units(team: Team) -> None:
+@shared_start
+def remove_dependent_units(team: Team) -> None:
     team.write_unit("network", resource("network") + OUTPUT)
     team.deploy()
     team.write_unit("db", 'variable "id" {}\n' + resource("db") + OUTPUT, depend_on("network"))
     team.deploy()
+    team.remove("network", "db", request="live/dev/network, live/dev/db")
+    team.merge()
 
 
 def depend_on(name: str) -> str:
@@ -197,19 +234,22 @@ def depend_on(name: str) -> str:
 
 
 def test_dependent_units_are_destroyed_in_reverse_order(team: Team) -> None:
-    write_dependent_units(team)
+    remove_dependent_units(team)
 
-    team.remove("network", "db", request="live/dev/network, live/dev/db")
-    assert "### Foretell: db and network: 2 to destroy" in team.merge()
-
+    assert "### Foretell: db and network: 2 to destroy" in team.github.read(3)[0]
     assert re.findall(r"(\w+): Destruction complete", team.approve_all()) == ["db", "network"]
+
+
+@shared_start
+def deploy_db_and_reader(team: Team) -> None:
+    team.write("db", resource("db") + OUTPUT)
+    team.write("app", read_state(team.states / "db"))
+    team.deploy()
 
 
 @pytest.mark.parametrize("pulls", [1, 2])
 def test_keeping_a_reader_keeps_its_upstream(team: Team, pulls: int) -> None:
-    team.write("db", resource("db") + OUTPUT)
-    team.write("app", read_state(team.states / "db"))
-    team.deploy()
+    deploy_db_and_reader(team)
     if pulls == 2:
         team.remove("app", request="live/dev/app")
         team.merge()
@@ -223,19 +263,25 @@ def test_keeping_a_reader_keeps_its_upstream(team: Team, pulls: int) -> None:
             if "reacts to this comment" in comment.body:
                 comment.reactions = [("kim", "-1" if "**app" in comment.body else "rocket")]
     team.shop.run("apply", 2)
-    team.approve_all()
+    approve_offered(team)
 
     assert "| db / dev | Waiting | for app / dev, whose destruction" in team.read_report()
     assert list(map(team.list_resources, ("app", "db"))) == [["app"], ["db"]]
 
 
-@pytest.mark.parametrize("is_listed", [True, False], ids=["listed", "unlisted"])
-def test_a_late_reader_holds_the_destruction(team: Team, is_listed: bool) -> None:
+@shared_start
+def request_destruction(team: Team) -> None:
+    """Merge pull request 2, whose plan to destroy `db` then waits for its 🚀."""
     team.write("db", resource("db") + OUTPUT)
     team.deploy()
     team.remove("db", request="live/dev/db")
     team.merge()
     team.shop.run("apply", 2)
+
+
+@pytest.mark.parametrize("is_listed", [True, False], ids=["listed", "unlisted"])
+def test_a_late_reader_holds_the_destruction(team: Team, is_listed: bool) -> None:
+    request_destruction(team)
 
     reader = "live/dev/app" if is_listed else "app"
     code = backend(team.states / "app") + read_state(team.states / "db")
@@ -255,9 +301,7 @@ def test_a_late_reader_holds_the_destruction(team: Team, is_listed: bool) -> Non
 
 
 def test_a_held_unit_holds_its_upstream_too(team: Team) -> None:
-    write_dependent_units(team)
-    team.remove("network", "db", request="live/dev/network, live/dev/db")
-    team.merge()
+    remove_dependent_units(team)
 
     team.write_unit("app", 'variable "id" {}', depend_on("db"))
     team.github.push()
@@ -270,7 +314,8 @@ def test_a_held_unit_holds_its_upstream_too(team: Team) -> None:
 
 def test_a_request_does_not_lift_prevent_destroy(team: Team) -> None:
     team.write("db", resource("db", "lifecycle { prevent_destroy = true }"))
-    team.deploy()
+    apply_by_hand(team, "db")
+    team.github.push()
 
     team.remove("db", request="live/dev/db")
 
@@ -278,8 +323,7 @@ def test_a_request_does_not_lift_prevent_destroy(team: Team) -> None:
 
 
 def test_an_entry_that_stays_behind_fails_only_the_return_of_its_stack(team: Team) -> None:
-    team.write("db")
-    team.deploy()
+    deploy_db(team)
     team.remove("db", request="live/dev/db")
     team.merge()
     team.write("dns")
@@ -297,11 +341,7 @@ def test_an_entry_that_stays_behind_fails_only_the_return_of_its_stack(team: Tea
 
 
 def test_a_destruction_is_skipped_if_the_tip_lacks_the_entry(team: Team) -> None:
-    team.write("db")
-    team.deploy()
-    team.remove("db", request="live/dev/db")
-    team.merge()
-    team.shop.run("apply", 2)
+    request_destruction(team)
     team.github.react(2)
 
     team.stacks.write("foretell.yaml", LIST)
@@ -313,8 +353,7 @@ def test_a_destruction_is_skipped_if_the_tip_lacks_the_entry(team: Team) -> None
 
 
 def test_a_later_unit_with_the_same_files_does_not_stop_a_destruction(team: Team) -> None:
-    team.write_unit("db")
-    team.deploy()
+    deploy_unit(team)
     team.remove("db", request="live/dev/db")
     team.merge()
     team.shop.run("apply", 2)
@@ -327,9 +366,7 @@ def test_a_later_unit_with_the_same_files_does_not_stop_a_destruction(team: Team
 
 
 def test_only_the_pull_request_with_the_request_destroys(team: Team) -> None:
-    team.write("db")
-    team.write("dns")
-    team.deploy()
+    deploy_db_and_dns(team, LIST)
     team.remove("dns")
     team.propose()
     team.remove("db", request="live/dev/db")
@@ -343,10 +380,8 @@ def test_only_the_pull_request_with_the_request_destroys(team: Team) -> None:
     assert "| db / dev | ✅ Applied | 0 added, 0 changed, 1 destroyed" in team.read_report(3)
 
 
-@pytest.mark.parametrize("method", ["--squash", "--rebase"])
-def test_a_guard_that_is_merged_after_the_plan_stops_the_destruction(
-    team: Team, method: str
-) -> None:
+@shared_start
+def merge_guard_after_request(team: Team) -> None:
     def write_module(body: str) -> None:
         team.stacks.write("modules/db/main.tf", resource("db", body))
 
@@ -357,6 +392,13 @@ def test_a_guard_that_is_merged_after_the_plan_stops_the_destruction(
     team.propose()
     write_module("lifecycle { prevent_destroy = true }")
     team.merge()
+
+
+@pytest.mark.parametrize("method", ["--squash", "--rebase"])
+def test_a_guard_that_is_merged_after_the_plan_stops_the_destruction(
+    team: Team, method: str
+) -> None:
+    merge_guard_after_request(team)
     team.github.merge(2, method)
 
     assert "cannot be destroyed" in team.approve_all() + team.read_report(2)
@@ -364,8 +406,7 @@ def test_a_guard_that_is_merged_after_the_plan_stops_the_destruction(
 
 
 def test_a_pushed_request_is_not_offered_on_the_next_pull_request(team: Team) -> None:
-    team.write("db")
-    team.deploy()
+    deploy_db(team)
     team.remove("db", request="live/dev/db")
     team.github.push()
 
@@ -377,8 +418,7 @@ def test_a_pushed_request_is_not_offered_on_the_next_pull_request(team: Team) ->
 
 
 def test_a_shared_state_is_destroyed_only_if_both_stacks_are_requested(team: Team) -> None:
-    team.write("db")
-    team.deploy()
+    deploy_db(team)
     team.write("copy", resource("db"), state="db")
     team.github.push()
 
@@ -397,9 +437,8 @@ TAKEOVER = "The state may be another stack's"
 
 @pytest.mark.parametrize("code", [resource("cache"), resource("db", "input = 1")])
 def test_a_review_does_not_let_a_pasted_unit_take_over_a_state(team: Team, code: str) -> None:
+    deploy_unit_with_unknown_key(team)
     config = team.use_unknown_key("db")
-    team.write_unit("db", config=config)
-    team.deploy()
     before = (team.states / "db").read_text()
 
     team.write_unit("cache", code, config)
@@ -411,14 +450,13 @@ def test_a_review_does_not_let_a_pasted_unit_take_over_a_state(team: Team, code:
     assert TAKEOVER in team.github.read(2)[-1]
     assert (team.states / "db").read_text() == before
 
-    team.approve_all()
+    approve_offered(team)
     assert (team.states / "db").read_text() != before
 
 
 def test_a_later_review_does_not_cover_a_takeover_that_waits(team: Team) -> None:
+    deploy_unit_with_unknown_key(team)
     config = team.use_unknown_key("db")
-    team.write_unit("db", config=config)
-    team.deploy()
     team.write_unit("cache", config=config)
     team.merge()
 
@@ -436,9 +474,11 @@ def test_an_edit_of_an_unknown_key_may_take_over_a_state(team: Team) -> None:
             r"config .*", f'config = {{ path = run_cmd("echo", "{team.states / name}") }}', ROOT
         )
 
-    team.write_unit("db")
+    deploy_unit(team)
+    team.write("cache")
+    apply_by_hand(team, "cache")
     team.write_unit("cache", config=use_state("cache"))
-    team.deploy()
+    team.github.push()
 
     team.write_unit("cache", config=use_state("db"))
 
@@ -446,8 +486,7 @@ def test_an_edit_of_an_unknown_key_may_take_over_a_state(team: Team) -> None:
 
 
 def test_a_request_in_the_first_inventory_is_announced(team: Team) -> None:
-    team.write("db")
-    team.deploy()
+    deploy_db(team)
     team.stacks.git("rm", "-q", "foretell.yaml")
     team.github.push()
 
@@ -458,8 +497,7 @@ def test_a_request_in_the_first_inventory_is_announced(team: Team) -> None:
 
 
 def test_a_move_is_not_destroyed_on_request(team: Team) -> None:
-    team.write("db")
-    team.deploy()
+    deploy_db(team)
 
     team.remove("db", request="live/dev/db")
     team.write("orders", resource("db"), state="db")
@@ -468,8 +506,7 @@ def test_a_move_is_not_destroyed_on_request(team: Team) -> None:
 
 
 def test_a_review_covers_a_move_and_an_import(team: Team) -> None:
-    team.write("db")
-    team.deploy()
+    deploy_db(team)
 
     team.remove("db")
     team.write("orders", resource("db", "input = 1"), state="db")
@@ -482,8 +519,7 @@ def test_a_review_covers_a_move_and_an_import(team: Team) -> None:
 
 
 def share_a_state(team: Team) -> None:
-    team.write_unit("db")
-    team.deploy()
+    deploy_unit(team)
     config = ROOT.replace("STATES/${basename(get_terragrunt_dir())}", str(team.states / "db"))
     team.write_unit("cache", config=config)
     team.github.push()
@@ -517,8 +553,7 @@ def test_a_shared_state_is_reported_without_changes_and_can_be_separated(team: T
 
 
 def test_a_review_does_not_cover_a_state_that_is_shared_since(team: Team) -> None:
-    team.write("db")
-    team.deploy()
+    deploy_db(team)
     team.write("db", resource("db", "input = 1"))
     team.merge()
 
@@ -532,7 +567,8 @@ def test_a_review_does_not_cover_a_state_that_is_shared_since(team: Team) -> Non
 def test_a_stack_does_not_share_its_state_with_its_old_name(team: Team) -> None:
     team.stacks.write("foretell.yaml", GUESSES)
     team.write("db")
-    team.deploy()
+    apply_by_hand(team, "db")
+    team.github.push()
 
     team.stacks.write("foretell.yaml", LIST.replace("[dev]", "[dev/eu]"))
     team.write("db", resource("db", "input = 1"))

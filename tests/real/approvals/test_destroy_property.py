@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.support.terraform.rollout import shared_start
 from tests.support.terraform.shop import MERGE_METHODS
 from tests.support.terraform.team import Team, resource
 
@@ -48,12 +49,6 @@ class History:
         self.log: list[str] = [method]
 
     def play(self) -> list[object]:
-        self.team.stacks.write("foretell.yaml", "{discovery: {stacks: {paths: {}}}, destroy: []}")
-        for name in ("a", "b", "c"):
-            self.team.write(name, resource("db"))
-            self.edit_inventory(add=name)
-        self.team.deploy()
-
         for _ in range(STEPS):
             self.open()
             # A pull request that stays open is merged into a branch that has moved.
@@ -210,28 +205,24 @@ class History:
                     self.unapproved.pop(name, None)
 
 
-def reset(team: Team, commit: str) -> None:
-    """Undo a history: its commits, pull requests and states."""
-    fake = team.github.fake
-    branches = team.stacks.git("branch", "--list", "pull-*", "--format=%(refname:short)").split()
-    team.stacks.git("reset", "--hard", commit)
-    team.stacks.git("branch", "--delete", "--force", *branches)
-    fake.pulls.clear()
-    fake.comments.clear()
-    fake.statuses.clear()
-    shutil.rmtree(team.states)
-    team.states.mkdir()
-    team.number = 0
+@shared_start
+def start(team: Team) -> None:
+    """Deploy three stacks. A second call undoes the history since."""
+    team.github.fake.repo("acme/shop").permissions["lee"] = "write"
+    paths = {}
+    for name in ("a", "b", "c"):
+        team.write(name, resource("db"))
+        paths[f"live/dev/{name}"] = ["dev"]
+    inventory = {"discovery": {"stacks": {"paths": paths}}, "destroy": []}
+    team.stacks.write("foretell.yaml", yaml.safe_dump(inventory))
+    team.deploy()
 
 
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEED_COUNT))
 def test_random_histories_keep_the_invariants(team: Team, seed: int) -> None:
-    team.github.fake.repo("acme/shop").permissions["lee"] = "write"
-    start = team.stacks.git("rev-parse", "HEAD")
-
     outcomes = {}
     for method in MERGE_METHODS:
+        start(team)
         outcomes[method] = History(team, seed, method).play()
-        reset(team, start)
 
     assert outcomes == dict.fromkeys(MERGE_METHODS, outcomes["--no-ff"])

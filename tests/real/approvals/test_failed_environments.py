@@ -1,10 +1,8 @@
 """A change that failed in staging, or that somebody canceled, needs a new approval for prod."""
 
-from functools import partial
-
 import pytest
 
-from tests.support.terraform.rollout import PROD, STAGING, Rollout
+from tests.support.terraform.rollout import PROD, STAGING, Rollout, shared_start
 from tests.support.terraform.team import Team, resource
 
 PROD_IS_UNCHANGED = "Nothing changes on prod"
@@ -12,19 +10,24 @@ PROD_IS_UNCHANGED = "Nothing changes on prod"
 
 @pytest.fixture
 def rollout(team: Team) -> Rollout:
-    rollout = Rollout(team)
+    return Rollout(team)
+
+
+def start(rollout: Rollout) -> None:
     rollout.start(resource("db", 'input = "old"'), STAGING, PROD)
-    return rollout
 
 
+@shared_start
 def merge_change(rollout: Rollout) -> None:
     """Merge a reviewed pull request that adds `first` and `risky` to both environments."""
+    start(rollout)
     for stack in (STAGING, PROD):
         risky = resource("risky", rollout.make_fragile(stack))
         rollout.write(stack, "change.tf", resource("first") + risky)
     rollout.land()
 
 
+@shared_start
 def fail_in_staging(rollout: Rollout) -> None:
     """Merge the change, and let its apply fail halfway. The cause is gone afterward."""
     merge_change(rollout)
@@ -47,13 +50,18 @@ def assert_prod_needs_reaction(rollout: Rollout) -> None:
 # What releases prod
 
 
-@pytest.mark.parametrize("is_applied_by_hand", [False, True])
-def test_resuming_releases_prod(rollout: Rollout, is_applied_by_hand: bool) -> None:
+@pytest.mark.parametrize("case", ["applied by hand", "expired statuses"])
+def test_resuming_releases_prod(rollout: Rollout, case: str) -> None:
     fail_in_staging(rollout)
+    if case == "expired statuses":
+        # The approval stays used. See GitHub's changelog of 2026-08-27, "Actions retention will
+        # cover checks, workflow runs, and statuses". The shortest retention is one day.
+        rollout.fake.statuses.clear()
     rollout.team.stacks.write("README.md", "Shop")
     rollout.land()
     rollout.assert_held(PROD, 0)
-    if is_applied_by_hand:
+    assert "risky" not in rollout.read(STAGING)
+    if case == "applied by hand":
         rollout.apply_by_hand(STAGING)
 
     rollout.run_job(number=1)
@@ -61,20 +69,6 @@ def test_resuming_releases_prod(rollout: Rollout, is_applied_by_hand: bool) -> N
     assert "risky" in rollout.read(STAGING)
     assert "risky" in rollout.read(PROD)
     assert not rollout.list_requests()
-
-
-def test_an_approval_stays_used_after_its_status_has_expired(rollout: Rollout) -> None:
-    fail_in_staging(rollout)
-    # GitHub's changelog of 2026-08-27, "Actions retention will cover checks, workflow runs, and
-    # statuses". The shortest retention is one day.
-    rollout.team.github.fake.statuses.clear()
-    rollout.team.stacks.write("README.md", "Shop")
-    rollout.land()
-    rollout.assert_held(PROD, 0)
-    assert "risky" not in rollout.read(STAGING)
-
-    rollout.run_job(number=1)
-    assert "risky" in rollout.read(STAGING)
 
 
 def test_prod_goes_on_if_a_later_merge_applies_the_change_in_staging(rollout: Rollout) -> None:
@@ -89,6 +83,7 @@ def test_prod_goes_on_if_a_later_merge_applies_the_change_in_staging(rollout: Ro
 
 
 def test_the_review_of_a_shared_fix_is_a_new_approval_for_prod(rollout: Rollout) -> None:
+    start(rollout)
     module = "modules/app/main.tf"
     fragile = rollout.make_fragile(STAGING)
     rollout.team.stacks.write(module, resource("risky", fragile))
@@ -111,9 +106,8 @@ def test_the_review_of_a_shared_fix_is_a_new_approval_for_prod(rollout: Rollout)
 # Another pull request takes over staging
 
 
-@pytest.mark.parametrize("has_failed", [True, False], ids=["after a failure", "before any job"])
-def test_a_revert_of_staging_does_not_release_prod(rollout: Rollout, has_failed: bool) -> None:
-    (fail_in_staging if has_failed else merge_change)(rollout)
+def test_a_revert_of_staging_before_any_job_does_not_release_prod(rollout: Rollout) -> None:
+    merge_change(rollout)
     rollout.delete(STAGING, "change.tf")
     rollout.land()
 
@@ -135,9 +129,9 @@ def test_an_unrelated_change_of_the_failed_stack_does_not_release_prod(rollout: 
 
 
 def test_removing_the_failed_stack_does_not_release_prod(rollout: Rollout) -> None:
+    fail_in_staging(rollout)
     rollout.create("staging/dns", "")
     rollout.team.github.push()
-    fail_in_staging(rollout)
     rollout.delete(STAGING)
     rollout.land()
 
@@ -146,41 +140,51 @@ def test_removing_the_failed_stack_does_not_release_prod(rollout: Rollout) -> No
     assert_prod_needs_reaction(rollout)
 
 
-@pytest.mark.parametrize("order", ["prod first", "staging first", "together"])
-def test_a_review_for_prod_does_not_cover_a_change_that_staging_reverts(
-    rollout: Rollout, order: str
-) -> None:
+def test_neither_a_revert_of_staging_nor_a_later_review_releases_prod(rollout: Rollout) -> None:
     fail_in_staging(rollout)
-    edits = [partial(rollout.add, PROD, "cache"), partial(rollout.delete, STAGING, "change.tf")]
-    first, second = edits if order == "prod first" else edits[::-1]
-    first()
-    if order != "together":
-        rollout.land()
-        rollout.assert_held(PROD, None)
-    second()
+    rollout.delete(STAGING, "change.tf")
+    assert PROD_IS_UNCHANGED not in rollout.read_plan(rollout.land())
+    rollout.assert_held(PROD, 0)
+    assert rollout.read(STAGING).keys() == {"db"}
+
+    rollout.add(PROD, "cache")
     rollout.land()
 
-    rollout.assert_held(PROD, 0 if order == "prod first" else 2)
-
-    if order == "staging first":
-        rollout.assert_announced()
+    rollout.assert_held(PROD)
+    rollout.assert_announced()
     assert_prod_needs_reaction(rollout)
     assert "cache" in rollout.read(PROD)
 
 
-def test_no_comment_says_that_nothing_changes_on_a_stack_that_waits(rollout: Rollout) -> None:
-    rollout.add(STAGING, "cache")
-    assert PROD_IS_UNCHANGED in rollout.read_plan(rollout.propose())
+@pytest.mark.parametrize("order", ["prod first", "together"])
+def test_a_review_for_prod_does_not_cover_a_change_that_staging_reverts(
+    rollout: Rollout, order: str
+) -> None:
     fail_in_staging(rollout)
-
+    rollout.add(PROD, "cache")
+    if order == "prod first":
+        rollout.land()
+        rollout.assert_held(PROD, None)
     rollout.delete(STAGING, "change.tf")
+    rollout.land()
 
-    assert PROD_IS_UNCHANGED not in rollout.read_plan(rollout.propose())
+    rollout.assert_held(PROD, 0 if order == "prod first" else 2)
+
+    assert_prod_needs_reaction(rollout)
+    assert "cache" in rollout.read(PROD)
+
+
+def test_a_comment_says_that_nothing_changes_on_prod_if_nothing_waits(rollout: Rollout) -> None:
+    start(rollout)
+    rollout.add(STAGING, "cache")
+
+    assert PROD_IS_UNCHANGED in rollout.read_plan(rollout.propose())
 
 
 # Cancellations
 
 
+@shared_start
 def cancel_after_failure(rollout: Rollout) -> None:
     fail_in_staging(rollout)
     rollout.cancel(1)
@@ -231,6 +235,7 @@ def test_a_canceled_change_that_is_no_longer_pending_holds_nothing(rollout: Roll
 
 
 def test_a_rejected_plan_holds_the_stack_until_it_is_reverted(rollout: Rollout) -> None:
+    start(rollout)
     rollout.add(PROD, "unwanted")
     rollout.land()
     rollout.hotfix(PROD, "db", '"failover"')

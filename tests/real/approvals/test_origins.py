@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.services.github import Fault
-from tests.support.terraform.rollout import PROD, STAGING, Rollout
+from tests.support.terraform.rollout import PROD, STAGING, Rollout, shared_start
 from tests.support.terraform.team import Team, resource
 
 DB = resource("db", 'input = "old"')
@@ -44,40 +44,30 @@ def test_a_review_does_not_cover_a_pending_deletion(rollout: Rollout) -> None:
     rollout.assert_announced()
 
 
-def test_a_permanent_diff_needs_no_reaction(rollout: Rollout) -> None:
-    rollout.start(resource("clock", "input = timestamp()"), PROD)
-    for name in ("cache", "queue"):
-        rollout.add(PROD, name)
-        rollout.land()
-        rollout.assert_applied_as_reviewed()
-
-    assert rollout.read(PROD).keys() == {"clock", "cache", "queue"}
-
-
-def test_a_review_covers_a_module_version_that_drops_a_resource(rollout: Rollout) -> None:
+def test_neither_a_permanent_diff_nor_a_smaller_module_needs_a_reaction(rollout: Rollout) -> None:
     rollout.team.stacks.write("modules/v1/main.tf", DB + resource("old"))
     rollout.team.stacks.write("modules/v2/main.tf", DB)
-    rollout.start('module "db" { source = "../../../modules/v1" }\n', PROD)
-    rollout.replace(PROD, "v1", "v2")
+    module = 'module "db" { source = "../../../modules/v1" }\n'
+    rollout.start(resource("clock", "input = timestamp()") + module, PROD)
+    rollout.add(PROD, "cache")
     rollout.land()
-
     rollout.assert_applied_as_reviewed()
 
-    assert rollout.read(PROD).keys() == {"db"}
+    rollout.replace(PROD, "modules/v1", "modules/v2")
+    rollout.land()
+    rollout.assert_applied_as_reviewed()
+
+    assert rollout.read(PROD).keys() == {"clock", "cache", "db"}
 
 
 # Unapproved changes
 
 
-def test_a_comment_announces_that_an_unreviewed_merge_holds_the_stack(rollout: Rollout) -> None:
+@shared_start
+def merge_unreviewed(rollout: Rollout) -> None:
     rollout.start(DB, PROD)
-    rollout.add(PROD, "backdoor")
-    rollout.land(reviewers=())
-    rollout.add(PROD, "cache")
-    rollout.land()
-
-    rollout.assert_held(PROD)
-    rollout.assert_announced()
+    rollout.add(PROD, "by_ann")
+    rollout.land("ann", ())
 
 
 def test_an_unreviewed_change_stops_counting_once_all_its_files_are_reverted(
@@ -137,10 +127,8 @@ def test_a_comment_does_not_promise_an_apply_that_a_provisioner_fails(rollout: R
 
 
 def test_a_comment_promises_nothing_if_earlier_merges_cannot_be_read(rollout: Rollout) -> None:
-    rollout.start(DB, PROD)
-    rollout.add(PROD, "backdoor")
-    earlier = rollout.land(reviewers=())
-    for path in (f"/issues/{earlier}/comments", f"/pulls/{earlier}/reviews"):
+    merge_unreviewed(rollout)
+    for path in ("/issues/1/comments", "/pulls/1/reviews"):
         rollout.fake.faults.append(Fault("GET", path, 403, times=100))
     rollout.add(PROD, "cache")
 
@@ -153,10 +141,15 @@ def test_a_comment_promises_nothing_if_earlier_merges_cannot_be_read(rollout: Ro
 # Counting approvers
 
 
-def test_an_author_is_not_the_second_approver_of_their_own_change(rollout: Rollout) -> None:
+@shared_start
+def merge_with_one_of_two_reviews(rollout: Rollout) -> None:
     rollout.start(DB, PROD, approvers=2)
     rollout.add(PROD, "by_ann")
     rollout.land("ann", ["kim"])
+
+
+def test_an_author_is_not_the_second_approver_of_their_own_change(rollout: Rollout) -> None:
+    merge_with_one_of_two_reviews(rollout)
     rollout.assert_held(PROD)
     rollout.add(PROD, "by_lee")
     rollout.land("lee", ["kim"])
@@ -173,9 +166,7 @@ def test_an_author_is_not_the_second_approver_of_their_own_change(rollout: Rollo
 def test_reviews_count_for_their_own_change_while_another_one_holds_the_stack(
     rollout: Rollout,
 ) -> None:
-    rollout.start(DB, PROD, approvers=2)
-    rollout.add(PROD, "by_ann")
-    rollout.land("ann", ["kim"])
+    merge_with_one_of_two_reviews(rollout)
     rollout.add(PROD, "by_kim")
     rollout.land("kim", ["ann", "lee"])
     rollout.assert_held(PROD)
@@ -188,12 +179,11 @@ def test_reviews_count_for_their_own_change_while_another_one_holds_the_stack(
 
 @pytest.mark.parametrize("is_reviewed", [True, False], ids=["one review", "no review"])
 def test_a_team_of_two_approves_each_others_changes(rollout: Rollout, is_reviewed: bool) -> None:
-    rollout.start(DB, PROD)
-    rollout.add(PROD, "by_ann")
-    rollout.land("ann", ())
+    merge_unreviewed(rollout)
     rollout.add(PROD, "by_kim")
     rollout.land("kim", ["ann"] if is_reviewed else ())
     rollout.assert_held(PROD)
+    rollout.assert_announced()
 
     first, second = ("ann", "kim") if is_reviewed else ("kim", "ann")
     rollout.approve(first)

@@ -425,7 +425,7 @@ def test_no_failed_change_is_promoted_without_a_new_approval(team: Team, seed: i
     PromotingHistory(team, seed).play()
 
 
-@pytest.mark.parametrize("seed", list_seeds(160, 255))
+@pytest.mark.parametrize("seed", list_seeds(255))
 def test_no_change_is_applied_without_its_approvals(team: Team, seed: int) -> None:
     RoughHistory(team, seed).play()
 

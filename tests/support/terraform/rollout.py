@@ -3,11 +3,15 @@
 A stack's name, such as `prod/db`, is its directory under `live/`.
 """
 
+import atexit
 import json
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from copy import deepcopy
 from datetime import timedelta
+from functools import cache, wraps
+from itertools import count
 from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any
@@ -214,3 +218,78 @@ class Rollout:
         number = self.merged[-1]
         assert self.announces_hold(number), self.read_plan(number)
         assert not self.promises_apply(number), self.read_plan(number)
+
+
+# Shared starts
+
+
+def shared_start[T: Team | Rollout, *Options](
+    play: Callable[[T, *Options], None],
+) -> Callable[[T, *Options], None]:
+    """Play the first steps of several tests only once, and give each later test a copy.
+
+    It has to be the first thing that a test does with its team. It changes `Team.states`, and
+    copies the repository, the states and the forge, but no variables or patches.
+    """
+    snapshots: dict[tuple[*Options], _Snapshot] = {}
+
+    @wraps(play)
+    def start(subject: T, /, *options: *Options) -> None:
+        team = subject.team if isinstance(subject, Rollout) else subject
+        # The stacks' code has the paths of their states, so those must be the same in each test.
+        team.states = team.stacks.states = _make_shared_directory() / "states"
+        if options in snapshots:
+            snapshots[options].restore(team, subject)
+        else:
+            assert team.number == 0, "only the first steps of a test can be shared"
+            _empty(team.states)
+            play(subject, *options)
+            snapshots[options] = _Snapshot(team, subject)
+
+    return start
+
+
+class _Snapshot:
+    def __init__(self, team: Team, subject: Team | Rollout) -> None:
+        self.files = Path(mkdtemp(dir=_make_shared_directory()))
+        shutil.copytree(team.stacks.directory, self.files / "repository", symlinks=True)
+        shutil.copytree(team.states, self.files / "states", symlinks=True)
+        self.event = team.github.event.read_text()
+        self.number = team.number
+
+        fake = team.github.fake
+        self.forge = deepcopy((fake.repos, fake.pulls, fake.comments, fake.statuses))
+        self.next_id = next(fake.ids)
+        if isinstance(subject, Rollout):
+            self.rollout = deepcopy((subject.inventory, subject.merged))
+
+    def restore(self, team: Team, subject: Team | Rollout) -> None:
+        for name, directory in (("repository", team.stacks.directory), ("states", team.states)):
+            _empty(directory)
+            shutil.copytree(self.files / name, directory, symlinks=True, dirs_exist_ok=True)
+        team.stacks.git("update-index", "-q", "--refresh")
+        team.github.event.write_text(self.event)
+        team.number = self.number
+
+        fake = team.github.fake
+        fake.repos, fake.pulls, fake.comments, fake.statuses = deepcopy(self.forge)
+        fake.ids = count(self.next_id)
+        if isinstance(subject, Rollout):
+            subject.inventory, subject.merged = deepcopy(self.rollout)
+
+
+@cache
+def _make_shared_directory() -> Path:
+    directory = Path(mkdtemp(prefix="foretell-starts-"))
+    (directory / "states").mkdir()
+    atexit.register(shutil.rmtree, directory)
+    return directory
+
+
+def _empty(directory: Path) -> None:
+    """Keep the directory itself, because it may be the current one."""
+    for path in directory.iterdir():
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
