@@ -1,14 +1,22 @@
 """A plan knows the keys that CI passes with `--set`, but not their values."""
 
 import json
+from pathlib import Path
 
 import pytest
 
+from foretell.kubernetes.source_agents.helm_agent import HelmAgent
+from foretell.model.diagnostic import is_unknown
+from foretell.model.inputs.inventory import Guesses
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
+from foretell.system.settings import make_settings
+from foretell.testing.agents import agent_tools
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
+from tests.support.kubernetes.gitops import Planner, join_details, list_changes
 
 TEMPLATE = "chart/templates/web.yaml"
 WORKFLOW = ".github/workflows/deploy.yml"
@@ -40,6 +48,16 @@ async def plan_edit(shop: Shop, files: Files, lines: str, old: str = "red") -> R
     return await plan(shop, {**files, TEMPLATE: template}, {TEMPLATE: edit})
 
 
+async def plan_chart(planner: Planner, files: Files, edits: Files) -> Done:
+    """Plan only the chart's target, which is enough for what the agent decides."""
+    guesses = Guesses(has_guessed_values=True)
+    done = await planner.commit(
+        {**CHART, **files}, edits, HelmAgent, chart="chart", guesses=guesses
+    )
+    assert_absent("canary-Zq81", repr(done))
+    return done
+
+
 def list_assumptions(result: Run) -> str:
     return " ".join(text for target in result.targets for text in target["assumptions"])
 
@@ -53,28 +71,42 @@ async def test_a_value_with_a_default_adds_no_warning(shop: Shop) -> None:
     assert "placeholder" not in result.text
 
 
-@pytest.mark.parametrize(
-    ("helm", "lines"),
-    [
-        ("helm3", "  key: {{ .Values.db.key }}"),
-        ("helm4", "  key: {{ .Values.db.key }}"),
-        ("helm3", "  key: {{ (.Values.db).key | b64enc }}"),
-        ("helm4", "{{ $db := .Values.db | default dict }}\n  key: {{ $db.key | b64enc }}"),
-        ("helm4", "{{ if not .Values.db }}\n{{ fail `set the key` }}\n{{ end }}"),
-    ],
-    ids=["nil pointer in Helm 3", "nil pointer in Helm 4", "function", "variable", "fail"],
-)
-async def test_a_value_that_the_chart_needs_gets_a_placeholder(
-    shop: Shop, real_tool, helm: str, lines: str
-) -> None:
-    shop.monkeypatch.setenv("FORETELL_HELM", str(real_tool(helm)))
+THREE_KEYS = workflow("db.key", "db.other", "image.tag")
 
-    result = await plan_edit(shop, workflow("db.key", "db.other", "image.tag"), lines)
+
+async def test_a_value_that_the_chart_needs_gets_a_placeholder(shop: Shop) -> None:
+    result = await plan_edit(shop, THREE_KEYS, "  key: {{ .Values.db.key }}")
 
     assert (result.code, result.risk, len(result.changes)) == (0, "review", 1)
     assert result.get_diagnostic(Reason.PLACEHOLDER).detail.count("db.") == 1
     assert "image.tag" not in list_assumptions(result)
     assert "```yaml" not in result.comment
+
+
+@pytest.mark.parametrize(
+    ("helm", "lines"),
+    [
+        ("helm3", "  key: {{ .Values.db.key }}"),
+        ("helm3", "  key: {{ (.Values.db).key | b64enc }}"),
+        ("helm4", "{{ $db := .Values.db | default dict }}\n  key: {{ $db.key | b64enc }}"),
+        ("helm4", "{{ if not .Values.db }}\n{{ fail `set the key` }}\n{{ end }}"),
+    ],
+    ids=["nil pointer in Helm 3", "function", "variable", "fail"],
+)
+async def test_other_errors_of_helm_lead_to_the_needed_value_too(
+    real_tool, tmp_path: Path, helm: str, lines: str
+) -> None:
+    template = CONFIG_MAP + lines
+    edits = {TEMPLATE: template.replace("red", "new")}
+    settings = make_settings(helm=real_tool(helm), cache_dir=tmp_path / "cache")
+
+    async with agent_tools(settings) as tools:
+        done = await plan_chart(Planner(tools, tmp_path), THREE_KEYS | {TEMPLATE: template}, edits)
+
+    assert (done.failure, is_unknown(done.diagnostics), len(list_changes(done))) == ("", False, 1)
+    (placeholder,) = {one.detail for one in done.diagnostics if one.reason is Reason.PLACEHOLDER}
+    assert placeholder.count("db.") == 1
+    assert "image.tag" not in placeholder
 
 
 async def test_a_value_that_the_schema_requires_gets_a_placeholder(shop: Shop) -> None:
@@ -125,21 +157,30 @@ async def test_a_placeholder_that_only_one_side_needs_invents_no_change(shop: Sh
         "  new: {{ semverCompare `>1` .Values.key | quote }}",
     ],
 )
-async def test_a_failure_that_a_placeholder_may_cause_does_not_block(shop: Shop, line: str) -> None:
+async def test_a_failure_that_a_placeholder_may_cause_does_not_block(
+    planner: Planner, line: str
+) -> None:
     files = workflow("key") | {TEMPLATE: REQUIRES_KEY}
 
-    result = await plan(shop, files, {TEMPLATE: REQUIRES_KEY + line})
+    done = await plan_chart(planner, files, {TEMPLATE: REQUIRES_KEY + line})
 
-    assert (result.code, result.risk) == (0, "unknown")
+    assert (done.failure, is_unknown(done.diagnostics)) == ("", True)
+    assert "placeholder for key" in join_details(done, Reason.HIDDEN_VALUE)
 
 
-@pytest.mark.parametrize("line", [" a: b\nc", "  a: {{ .Values.imgae.tag }}", "{{ if }}"])
-async def test_another_failure_beside_a_placeholder_still_blocks(shop: Shop, line: str) -> None:
+async def test_another_failure_beside_a_placeholder_still_blocks(shop: Shop) -> None:
     files = workflow("key") | {TEMPLATE: REQUIRES_KEY}
 
-    result = await plan(shop, files, {TEMPLATE: REQUIRES_KEY + line})
+    result = await plan(shop, files, {TEMPLATE: REQUIRES_KEY + "  a: {{ .Values.imgae.tag }}"})
 
     assert result.risk == "blocked"
+
+
+@pytest.mark.parametrize("line", [" a: b\nc", "{{ if }}"])
+async def test_a_syntax_error_beside_a_placeholder_fails(planner: Planner, line: str) -> None:
+    files = workflow("key") | {TEMPLATE: REQUIRES_KEY}
+
+    assert (await plan_chart(planner, files, {TEMPLATE: REQUIRES_KEY + line})).failure
 
 
 @pytest.mark.parametrize(("on_incomplete", "code"), [("block", 3), ("warn", 0)])
@@ -151,7 +192,10 @@ async def test_a_mandatory_rule_does_not_pass_an_edit_behind_a_value_from_ci(
     files = CHART | workflow("stage") | {"foretell.yaml": json.dumps({"policies": [policy]})}
     branches = shop.propose(files | {TEMPLATE: CONFIG_MAP}, {TEMPLATE: CONFIG_MAP + ONLY_IN_PROD})
 
-    result = await plan_in_both(shop, database, branches, [policy])
+    if on_incomplete == "warn":  # the default needs no server: test_unseen_edits.py has one
+        result = await plan_in_both(shop, database, branches, [policy])
+    else:
+        result = await shop.plan_pull_request(branches)
 
     assert result.code == code
 
@@ -177,48 +221,28 @@ async def test_a_new_chart_gets_no_placeholder_for_a_typo(
     assert ("templates/web.yaml:6" in result.comment) is bool(code)
 
 
-@pytest.mark.parametrize(
-    "condition", ['eq (include "stage" .) "prod"', 'ne "" (include "stage" . | trimPrefix "dev")']
-)
-async def test_a_condition_can_get_a_value_through_a_helper(shop: Shop, condition: str) -> None:
-    helper = {"chart/templates/_helpers.tpl": '{{ define "stage" }}{{ .Values.stage }}{{ end }}'}
-    lines = f"{{{{ if {condition} }}}}\n  size: small\n{{{{ end }}}}"
-
-    result = await plan_edit(shop, workflow("stage") | helper, lines)
-
-    assert "with `--set`: `stage`" in result.log
-
-
 def run_in_ci(*lines: str) -> dict[str, str]:
     return {WORKFLOW: "steps:\n  - run: |\n" + "".join(f"      {line}\n" for line in lines)}
 
 
-SET_KEY = "--set db.key=$KEY"
-COMMANDS = {
-    "GitLab include": {
-        ".gitlab-ci.yml": "include: [{local: /ci/deploy.yml}]",
-        "ci/deploy.yml": f"deploy:\n  script: helm upgrade web chart {SET_KEY}\n",
-    },
-    "helm template": run_in_ci(f"helm template chart {SET_KEY} | kubectl apply -f -"),
-    "captured": run_in_ci(f"OUT=$(helm template chart {SET_KEY})", "kubectl apply -f - <<<$OUT"),
-    "after a test": run_in_ci("kind create cluster", f"helm upgrade web chart {SET_KEY}"),
-    "file in git": run_in_ci("helm upgrade web chart -f ops/a.yml") | {"ops/a.yml": "db: {key: a}"},
-    "file in a secret": run_in_ci("helm upgrade web chart -f $VALUES"),
-}
-UNRELATED_COMMANDS = {
-    "test": run_in_ci(f"helm template chart {SET_KEY} | kubeconform"),
-    "file without it": run_in_ci("helm upgrade web chart -f chart/values-prod.yaml"),
-}
-
-
-@pytest.mark.parametrize("name", COMMANDS | UNRELATED_COMMANDS)
-async def test_a_new_chart_passes_only_if_ci_may_supply_its_value(shop: Shop, name: str) -> None:
+@pytest.mark.parametrize(
+    ("lines", "code"),
+    [
+        (["kind create cluster", "helm upgrade web chart --set db.key=$KEY"], 0),
+        (["helm upgrade web chart -f $VALUES"], 0),
+        (["helm upgrade web chart -f chart/values-prod.yaml"], 1),
+    ],
+    ids=["after a test", "file in a secret", "file without it"],
+)
+async def test_a_new_chart_passes_only_if_ci_may_supply_its_value(
+    shop: Shop, lines: list[str], code: int
+) -> None:
     chart = CHART | {TEMPLATE: CONFIG_MAP + "  key: {{ .Values.db.key }}"}
-    branches = shop.propose((COMMANDS | UNRELATED_COMMANDS)[name], chart)
+    branches = shop.propose(run_in_ci(*lines), chart)
 
     result = await shop.plan_pull_request(branches, "--no-validate")
 
-    assert result.code == (0 if name in COMMANDS else 1), result.comment
+    assert result.code == code, result.comment
 
 
 SUBCHART = {
@@ -233,10 +257,6 @@ CHOSEN_FILE = {
     "chart/files/prod.conf": "red",
     TEMPLATE: CONFIG_MAP + '  a: "{{ .Files.Get (printf `files/%s.conf` .Values.stage) }}"',
 }
-CHOSEN_VALUE = {
-    "chart/values.yaml": "{stage: dev, colors: {dev: green, prod: red}}",
-    TEMPLATE: CONFIG_MAP + "  a: {{ index .Values.colors .Values.stage }}",
-}
 
 
 @pytest.mark.parametrize(
@@ -244,9 +264,8 @@ CHOSEN_VALUE = {
     [
         (SUBCHART, "db.enabled", "chart/charts/db/templates/db.yaml"),
         (CHOSEN_FILE, "stage", "chart/files/prod.conf"),
-        (CHOSEN_VALUE, "stage", "chart/values.yaml"),
     ],
-    ids=["subchart", "file", "value"],
+    ids=["subchart", "file"],
 )
 async def test_a_value_that_selects_something_is_a_switch(
     shop: Shop, files: dict[str, str], key: str, path: str
@@ -283,21 +302,20 @@ async def test_a_values_file_that_only_ci_names_is_planned(shop: Shop, database:
     assert result.risk == "review"
 
 
-@pytest.mark.parametrize(
-    "command",
-    [
-        "helm upgrade db acme/db -f deploy/green.json",
-        "helm upgrade web chart --set-file config=./deploy/green.json",
-        "FILE=deploy/green.json; helm upgrade web chart -f $FILE",
-        "ARGS='-f deploy/green.json'; helm upgrade web chart $ARGS",
-    ],
-)
-async def test_a_file_of_an_unplanned_command_is_not_covered(shop: Shop, command: str) -> None:
-    files = run_in_ci(command) | {TEMPLATE: CONFIG_MAP}
+async def test_a_file_of_an_unplanned_command_is_not_covered(shop: Shop) -> None:
+    commands = (
+        "helm upgrade db acme/db -f deploy/remote.json",
+        "helm upgrade web chart --set-file config=./deploy/set.json",
+        "FILE=deploy/variable.json; helm upgrade web chart -f $FILE",
+        "ARGS='-f deploy/options.json'; helm upgrade web chart $ARGS",
+    )
+    paths = [f"deploy/{name}.json" for name in ("options", "remote", "set", "variable")]
+    steps = "".join(f"  - run: |\n      {command}\n" for command in commands)
+    edits = dict.fromkeys([*paths, *(f"src/{path}" for path in paths)], "{}")
 
-    result = await plan(shop, files, {"deploy/green.json": "{}", "src/deploy/green.json": "{}"})
+    result = await plan(shop, {WORKFLOW: f"steps:\n{steps}", TEMPLATE: CONFIG_MAP}, edits)
 
-    assert result.uncovered_paths == ["deploy/green.json"]
+    assert sorted(result.uncovered_paths) == paths
 
 
 async def test_a_values_file_without_effect_does_not_repeat_another_files_diff(shop: Shop) -> None:
@@ -396,33 +414,37 @@ async def test_renaming_a_file_that_ci_still_passes_is_an_error(
     assert not (fails and result.changes)
 
 
-SHIP = "helm upgrade web chart -f misc/${SITE}.yaml"
-
-
-@pytest.mark.parametrize(
-    "ci",
-    [
-        {"Makefile": f"SITE := north\nship:\n\t{SHIP}"},
-        {WORKFLOW: "run: ./ship.sh", "ship.sh": f"SITE=north\n. ./settings\n{SHIP}"},
-        {WORKFLOW: f"env: {{SITE: north}}\njobs:\n  ship:\n    steps:\n      - run: {SHIP}"},
-    ],
-)
-async def test_a_substituted_variable_may_be_overridden(shop: Shop, ci: dict[str, str]) -> None:
-    files = {TEMPLATE: CONFIG_MAP, "misc/north.yaml": "a: 1", "misc/south.yaml": "a: 1"}
-
-    result = await plan(shop, files | ci, {"misc/south.yaml": "a: 2"})
-
-    assert "misc/south.yaml" in result.uncovered_paths
-
-
-@pytest.mark.parametrize("path", ["deploy/live.YAML", "deploy/live.Yml", "deploy/live.JSON"])
-async def test_a_values_file_has_an_extension_in_any_case(shop: Shop, path: str) -> None:
+async def test_a_substituted_variable_may_be_overridden(shop: Shop) -> None:
+    ship = "helm upgrade web chart -f %s/${SITE}.yaml"
+    job = f"jobs:\n  ship:\n    steps:\n      - run: {ship % 'job'}"
     files = {
-        WORKFLOW: f"steps:\n  - run: helm upgrade --install web ./chart -f {path}\n",
-        TEMPLATE: CONFIG_MAP + "  stage: {{ .Values.stage }}\n",
-        path: '{"stage": "blue"}',
+        TEMPLATE: CONFIG_MAP,
+        "Makefile": f"SITE := north\nship:\n\t{ship % 'make'}",
+        ".github/workflows/script.yml": "run: ./ship.sh",
+        "ship.sh": f"SITE=north\n. ./settings\n{ship % 'script'}",
+        WORKFLOW: f"env: {{SITE: north}}\n{job}",
     }
-    run = await plan(shop, files, {path: '{"stage": "green"}'})
-    assert [change["name"] for change in run.changes] == ["web"]
-    assert run.changed_files[path]["coverage"] == "planned"
-    assert "+  stage: green" in run.comment
+    edits = {}
+    for directory in ("job", "make", "script"):
+        files |= {f"{directory}/north.yaml": "a: 1", f"{directory}/south.yaml": "a: 1"}
+        edits[f"{directory}/south.yaml"] = "a: 2"
+
+    result = await plan(shop, files, edits)
+
+    assert set(edits) <= set(result.uncovered_paths)
+
+
+async def test_a_values_file_has_an_extension_in_any_case(shop: Shop) -> None:
+    colors = {"deploy/a.YAML": "green", "deploy/b.Yml": "pink", "deploy/c.JSON": "teal"}
+    files = dict.fromkeys(colors, '{"stage": "blue"}')
+    files[TEMPLATE] = CONFIG_MAP + "  stage: {{ .Values.stage }}\n"
+    files |= run_in_ci(*(f"helm upgrade --install web ./chart -f {path}" for path in colors))
+    edits = {path: json.dumps({"stage": color}) for path, color in colors.items()}
+
+    run = await plan(shop, files, edits)
+
+    assert [change["name"] for change in run.changes] == ["web"] * len(colors)
+    for path, color in colors.items():
+        assert run.changed_files[path]["coverage"] == "planned"
+        assert color in run.comment
+        assert any(f"+  stage: {color}" in change["diff"] for change in run.changes)

@@ -75,23 +75,24 @@ async def test_an_edited_or_moved_root_keeps_its_cluster(shop: Shop, new_file: s
     assert list_changes(result) == ["prod modify root"]
 
 
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        ("envs/dev/jobs.yaml", "envs/prod/jobs.yaml"),
-        ("clusters/prod/eu/jobs.yaml", "clusters/prod/us/jobs.yaml"),
-        ("paris/jobs.yaml", "tokyo/jobs.yaml"),
-        ("m/jobs-dev.yaml", "m/jobs-prod.yaml"),
-    ],
-)
-async def test_a_move_to_another_cluster_is_a_change(shop: Shop, old: str, new: str) -> None:
-    jobs = application("jobs", "jobs")
-    files = {old: jobs, "paris/api.yaml": application("api", "api")}
-    files |= {f"{name}/all.yaml": manifest("ConfigMap", name) for name in ("jobs", "api")}
+async def test_a_move_to_another_cluster_is_a_change(shop: Shop) -> None:
+    moves = {
+        "stage": ("envs/dev/stage.yaml", "envs/prod/stage.yaml"),
+        "region": ("clusters/prod/eu/region.yaml", "clusters/prod/us/region.yaml"),
+        "city": ("paris/city.yaml", "tokyo/city.yaml"),
+        "suffix": ("m/suffix-dev.yaml", "m/suffix-prod.yaml"),
+    }
+    files = make_files() | {"paris/api.yaml": application("api", "api")}
+    files |= {f"{name}/all.yaml": manifest("ConfigMap", name) for name in (*moves, "api")}
+    edits: dict[str, str | None] = {}
+    for name, (old, new) in moves.items():
+        files[old] = application(name, name)
+        edits |= {old: None, new: files[old]}
 
-    result = await shop.plan(make_files() | files, {old: None, new: jobs}, "--no-validate")
+    result = await shop.plan(files, edits, "--no-validate")
 
-    assert {change["action"] for change in result.changes} == {"add", "delete"}
+    actions = {(change["name"], change["action"]) for change in result.changes}
+    assert actions == {(name, action) for name in moves for action in ("add", "delete")}
 
 
 async def test_a_second_root_leaves_the_first_cluster_unchanged(shop: Shop) -> None:

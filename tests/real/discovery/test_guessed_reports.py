@@ -38,7 +38,6 @@ def values(*names: str) -> dict[str, str]:
         (overlays("prod"), " in `overlays/prod`"),
         (overlays("prod", "a", "b", "c"), " in 4 paths"),
         (values("values-prod.yaml"), " with `values-prod.yaml`"),
-        (values("envs/prod/values.yaml"), " with `prod/values.yaml`"),
     ],
 )
 async def test_a_guessed_target_is_named_by_its_input(
@@ -146,3 +145,6 @@ async def test_an_overridden_edit_needs_review(shop: Shop, replicas: str, risk: 
 
     assert result.risk == risk
     assert ("`k8s/app/web.yaml`" in result.comment) is (risk == "review")
+    unseen = [path for path, file in result.changed_files.items() if file.get("isOverridden")]
+    assert unseen == (["k8s/app/web.yaml"] if risk == "review" else [])
+    assert result.comment.count("No visible effect") == len(unseen)

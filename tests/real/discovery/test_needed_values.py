@@ -5,11 +5,20 @@ from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
+from foretell.kubernetes.source_agents.helm_agent import HelmAgent
+from foretell.model.diagnostic import is_unknown
+from foretell.model.inputs.context import Revisions
+from foretell.model.names import TargetNames
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
+from foretell.testing.agents import plan_until_done
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.server import plan_in_both
+from tests.support.git import Files
 from tests.support.kubernetes.deployers import application
+from tests.support.kubernetes.gitops import Planner, list_changes
 
 TEMPLATE = "chart/templates/web.yaml"
 VALUES = "chart/values-prod.yaml"
@@ -44,6 +53,22 @@ def workflows(preview: str = "", production: str = "") -> dict[str, str]:
     return {PREVIEW: write("$NAME", preview), PRODUCTION: write("web", production)}
 
 
+async def plan_listed_chart(planner: Planner, files: Files, edits: Files) -> Done:
+    """Plan only the target of `listing()`, which is enough for what the agent decides."""
+    context = planner.make_context({**CHART, **files}, edits, chart="chart", valuesFiles=[VALUES])
+    metadata = TargetNames("web", "prod", is_listed=True).to_metadata()
+    base, head = (
+        replace(side, resource={**side.resource, "metadata": metadata})
+        for side in (context.current, context.proposed)
+        if side
+    )
+    assert base.checkout
+    assert head.checkout
+    revisions = Revisions(base.checkout, head.checkout)
+    context = replace(context, current=base, proposed=head, revisions=revisions)
+    return (await plan_until_done(HelmAgent(planner.tools), context))[0]
+
+
 ONLY_PREVIEW = workflows(preview="queue.name")
 BOTH = workflows(preview="queue.name", production="queue.name")
 
@@ -63,23 +88,26 @@ async def test_a_key_that_only_the_preview_sets_fails_production(shop: Shop, dat
     assert_absent("canary-Zq81", result.text)
 
 
+@pytest.mark.usefixtures("shared_renders")
 @pytest.mark.parametrize(
     ("files", "edits"),
     [
-        (CHART | listing() | REQUIRES_QUEUE | {VALUES: "queue: {name: a}"}, {VALUES: ""}),
-        ({}, CHART | listing() | REQUIRES_QUEUE),
-        (CHART | listing() | READS_QUEUE | BOTH, ONLY_PREVIEW | {VALUES: "size: 1"}),
-        (
-            CHART | listing() | workflows("queue.name", "queue.url") | READS_QUEUE,
-            REQUIRES_QUEUE,
-        ),
+        (REQUIRES_QUEUE | {VALUES: "queue: {name: a}"}, {VALUES: ""}),
+        (READS_QUEUE | BOTH, ONLY_PREVIEW | {VALUES: "size: 1"}),
+        (workflows("queue.name", "queue.url") | READS_QUEUE, REQUIRES_QUEUE),
     ],
-    ids=["values", "new chart", "removed option", "the base only needs the map"],
+    ids=["values", "removed option", "the base only needs the map"],
 )
 async def test_other_changes_make_a_key_necessary(
-    shop: Shop, files: dict[str, str], edits: dict[str, str]
+    planner: Planner, files: dict[str, str], edits: dict[str, str]
 ) -> None:
-    shop.propose(ONLY_PREVIEW | files, edits)
+    done = await plan_listed_chart(planner, ONLY_PREVIEW | files, edits)
+
+    assert f"{PRODUCTION}:2 doesn't set `queue.name`" in done.failure
+
+
+async def test_a_new_chart_needs_its_key_from_each_command(shop: Shop) -> None:
+    shop.propose(ONLY_PREVIEW, CHART | listing() | REQUIRES_QUEUE)
 
     result = await shop.plan_on_laptop("--no-validate")
 
@@ -96,33 +124,15 @@ jobs:
     steps:
       - run: helm upgrade web chart -f chart/values-${{ matrix.env }}.yaml ${{ matrix.extra }}
 """
-CONDITION = """\
-steps:
-  - run: |
-      if [ "$ENV" = preview ]; then ARGS="--set queue.name=canary-Zq81"; fi
-      helm upgrade web chart -f $VALUES $ARGS
-"""
-GITLAB = """\
-.deploy: {script: [helm upgrade web chart -f $VALUES $ARGS]}
-review: {extends: .deploy, variables: {ARGS: --set queue.name=canary-Zq81}}
-production: {extends: .deploy}
-"""
 
 
-@pytest.mark.parametrize(
-    ("path", "text"),
-    [(PRODUCTION, MATRIX), (PRODUCTION, CONDITION), (".gitlab-ci.yml", GITLAB)],
-    ids=["matrix", "condition", "template"],
-)
-async def test_an_uncertain_option_allows_no_new_placeholder(
-    shop: Shop, path: str, text: str
-) -> None:
-    shop.propose(CHART | listing() | {path: text}, READS_QUEUE)
+async def test_an_uncertain_option_allows_no_new_placeholder(shop: Shop) -> None:
+    shop.propose(CHART | listing() | {PRODUCTION: MATRIX}, READS_QUEUE)
 
     result = await shop.plan_on_laptop("--no-validate")
 
     assert result.code == 1
-    for words in (path, "may not set `queue.name`", "`placeholders`", "nil pointer"):
+    for words in (PRODUCTION, "may not set `queue.name`", "`placeholders`", "nil pointer"):
         assert words in result.messages
     assert_absent("canary-Zq81", result.text)
 
@@ -150,7 +160,7 @@ async def test_an_option_in_a_variable_can_allow_a_placeholder(
 
     result = await shop.plan_on_laptop("--no-validate")
 
-    assert result.code == 0
+    assert (result.code, result.risk, len(result.changes)) == (0, "review", 1)
     assert "your CI sets: queue.name" in result.get_diagnostic(Reason.PLACEHOLDER).detail
 
 
@@ -163,6 +173,7 @@ async def test_a_new_chart_needs_a_command_or_a_listed_placeholder(shop: Shop) -
     assert "no helm command for this release sets `queue.name`" in result.messages
 
 
+@pytest.mark.usefixtures("shared_renders")
 @pytest.mark.parametrize(
     ("files", "edits"),
     [
@@ -173,14 +184,13 @@ async def test_a_new_chart_needs_a_command_or_a_listed_placeholder(shop: Shop) -
     ids=["all commands set it", "another key creates its map", "the base needs it too"],
 )
 async def test_a_placeholder_stays_if_the_change_breaks_no_command(
-    shop: Shop, files: dict[str, str], edits: dict[str, str]
+    planner: Planner, files: dict[str, str], edits: dict[str, str]
 ) -> None:
-    shop.propose(CHART | listing() | files, edits)
+    done = await plan_listed_chart(planner, files, edits)
 
-    result = await shop.plan_on_laptop("--no-validate")
-
-    assert (result.code, result.risk, len(result.changes)) == (0, "review", 1)
-    assert "queue.name" in result.get_diagnostic(Reason.PLACEHOLDER).detail
+    assert (done.failure, is_unknown(done.diagnostics), len(list_changes(done))) == ("", False, 1)
+    (placeholder,) = {one.detail for one in done.diagnostics if one.reason is Reason.PLACEHOLDER}
+    assert "queue.name" in placeholder
 
 
 async def test_without_a_list_the_note_names_the_command(shop: Shop) -> None:

@@ -10,8 +10,9 @@ import os
 import subprocess
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
-from tempfile import mkdtemp
+from tempfile import TemporaryDirectory, mkdtemp
 
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
@@ -72,13 +73,21 @@ class Revision:
             f"data:\n  color: red\n{''.join(lines)}",
         }
 
-    def renders(self, directory: Path, keys: Iterable[str] = ()) -> bool:
+    def renders(self, keys: Iterable[str] = ()) -> bool:
         """Return whether helm accepts the listed inputs, with `--set` for these keys."""
-        write_files(directory, self.make_files())
+        files = self.make_files()
+        chart = tuple(item for item in files.items() if item[0].startswith("chart/"))
+        return helm_accepts(chart, frozenset({*self.placeholders, *keys}))
+
+
+@cache  # many examples have the same base, and many commands the same keys
+def helm_accepts(files: tuple[tuple[str, str], ...], keys: frozenset[str]) -> bool:
+    with TemporaryDirectory() as directory:
+        write_files(Path(directory), dict(files))
         command = [os.environ["FORETELL_HELM"], "template", "chart", "-f", "chart/values-prod.yaml"]
-        command += list_set_options({*self.placeholders, *keys})
+        command += list_set_options(keys)
         done = subprocess.run(command, cwd=directory, capture_output=True, check=False)
-        return done.returncode == 0
+    return done.returncode == 0
 
 
 def list_set_options(keys: Iterable[str]) -> list[str]:
@@ -110,14 +119,11 @@ def test_a_plan_fails_exactly_if_the_change_breaks_a_deployment(
     shop: Shop, change: tuple[Revision, Revision]
 ) -> None:
     base, head = change
-    directory = Path(mkdtemp(dir=shop.directory))
-    assume(base.renders(directory / "base"))
+    assume(base.renders())
     deploying = [keys for arguments, keys in head.commands.items() if MAY_DEPLOY[arguments]]
-    is_broken = not all(
-        head.renders(directory / "head", keys) for keys in deploying or [frozenset()]
-    )
+    is_broken = not all(head.renders(keys) for keys in deploying or [frozenset()])
 
-    shop = replace(shop, directory=directory)
+    shop = replace(shop, directory=Path(mkdtemp(dir=shop.directory)))
     shop.propose(base.make_files(), head.make_files())
     result = asyncio.run(shop.plan_on_laptop("--no-validate"))
 

@@ -42,28 +42,23 @@ async def test_code_that_a_values_file_turns_on_is_shown(shop: Shop, file: str) 
     assert result.risk == "review"
 
 
-async def test_compose_files_are_not_values(shop: Shop) -> None:
-    edit = {"chart/docker-compose.yml": "services: {web: {image: web}}"}
+READS_VALUE = CHART | {TEMPLATE: CONFIG_MAP + "  size: {{ .Values.small }}"}
 
-    result = await shop.plan(CHART | {TEMPLATE: CONFIG_MAP}, edit)
+
+async def test_data_files_and_compose_files_are_not_values(shop: Shop) -> None:
+    data = ["chart/files/tool/settings.yaml", "chart/files/prod.yaml"]
+    edits = dict.fromkeys(data, "small: d")
+    edits["chart/docker-compose.yml"] = "services: {web: {image: web}}"
+
+    result = await shop.plan(READS_VALUE | dict.fromkeys(data, "small: c"), edits)
 
     assert not result.changes
+    assert set(data) <= set(result.uncovered_paths)
+    assert "Not covered" in result.comment
 
 
-@pytest.mark.parametrize(
-    ("path", "is_values"),
-    [
-        ("files/tool/settings.yaml", False),
-        ("files/prod.yaml", False),
-        ("files/values-prod.yaml", True),
-        ("settings.yaml", True),
-    ],
-)
-async def test_chart_data_files_are_not_values(shop: Shop, path: str, is_values: bool) -> None:
-    file = f"chart/{path}"
-    files = CHART | {TEMPLATE: CONFIG_MAP + "  size: {{ .Values.small }}", file: "small: c"}
+@pytest.mark.parametrize("path", ["chart/files/values-prod.yaml", "chart/settings.yaml"])
+async def test_other_files_with_the_keys_of_a_chart_are_values(shop: Shop, path: str) -> None:
+    result = await shop.plan(READS_VALUE | {path: "small: c"}, {path: "small: d"})
 
-    result = await shop.plan(files, {file: "small: d"})
-
-    assert bool(result.changes) is is_values
-    assert is_values or "Not covered" in result.comment
+    assert result.changes

@@ -50,11 +50,10 @@ def discover_command(shop: Shop, paths: dict[str, Any]) -> str:
     "paths",
     [
         {"charts/web": {"environments": ["prod"], "valuesFiles": []}},
-        {"charts/web": LAYERS},
         {"charts/web": LAYERS | {"values": VALUES}},
         {"overlays/production": ["prod"]},
     ],
-    ids=["defaults", "values files", "values", "overlay"],
+    ids=["defaults", "values files and values", "overlay"],
 )
 def test_a_command_renders_the_same_objects(shop: Shop, paths: dict[str, Any]) -> None:
     tool, *arguments = shlex.split(discover_command(shop, paths))

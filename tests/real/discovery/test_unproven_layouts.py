@@ -140,7 +140,11 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(shop: Shop, data
 async def test_a_list_establishes_that_a_base_is_only_a_base(shop: Shop) -> None:
     files = TWO_OVERLAYS | {"foretell.yaml": "discovery: {apps: {paths: {deploy/production: [a]}}}"}
 
-    assert (await shop.plan(files, OVERRIDDEN_EDIT)).risk == "none"
+    result = await shop.plan(files, OVERRIDDEN_EDIT)
+
+    assert result.risk == "none"
+    assert "No visible effect" not in result.comment
+    assert not any(file.get("isOverridden") for file in result.changed_files.values())
 
 
 async def test_unplanned_defaults_that_stop_rendering_do_not_block(shop: Shop) -> None:

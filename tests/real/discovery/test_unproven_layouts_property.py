@@ -99,24 +99,33 @@ def charts(draw: st.DrawFn) -> Change:
     return draw(edit_one_value(files))
 
 
-def render_everything(directory: Path, files: Files) -> dict[str, bytes]:
-    """Return the output of each kustomization, and of the chart with each YAML file as values."""
-    write_files(directory, files)
-
-    outputs = {}
+def list_commands(files: Files) -> dict[Path, list[str]]:
+    """Return the command for each kustomization, and for the chart with each file as values."""
+    commands = {}
     for path in map(Path, files):
         if not SKIPPED_DIRECTORIES.isdisjoint(path.parent.parts):
             continue
         if path.name == "kustomization.yaml":
-            command = [os.environ["FORETELL_KUSTOMIZE"], "build", str(path.parent)]
+            commands[path] = [os.environ["FORETELL_KUSTOMIZE"], "build", str(path.parent)]
         elif (
             path.parts[0] == "chart" and path.name != "Chart.yaml" and "templates" not in path.parts
         ):
-            command = [os.environ["FORETELL_HELM"], "template", "chart", "--values", str(path)]
-        else:
-            continue
-        outputs[str(path)] = subprocess.check_output(command, cwd=directory)
-    return outputs
+            commands[path] = [os.environ["FORETELL_HELM"], "template", "chart", f"--values={path}"]
+    return commands
+
+
+def changes_any_render(directory: Path, files: Files, edits: Files) -> bool:
+    """Run the commands until one has another output. That of an edited file is the likeliest."""
+    base, head = directory / "base", directory / "head"
+    write_files(base, files)
+    write_files(head, files | edits)
+
+    commands = list_commands(files)
+    return any(
+        subprocess.check_output(commands[path], cwd=base)
+        != subprocess.check_output(commands[path], cwd=head)
+        for path in sorted(commands, key=lambda path: str(path) not in edits)
+    )
 
 
 @pytest.mark.parametrize("changes", [overlays(), charts()], ids=["overlays", "charts"])
@@ -130,9 +139,7 @@ def test_a_rendered_change_is_never_reported_as_no_changes(
 ) -> None:
     files, edits = data.draw(changes)
     directory = Path(mkdtemp(dir=shop.directory))
-    old = render_everything(directory / "base", files)
-    new = render_everything(directory / "head", files | edits)
-    if old == new:
+    if not changes_any_render(directory, files, edits):
         return
 
     shop = replace(shop, directory=directory)

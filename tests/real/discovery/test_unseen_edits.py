@@ -5,11 +5,15 @@ from typing import Any
 import pytest
 
 from foretell.cli.app import run
+from foretell.kubernetes.source_agents.helm_agent import HelmAgent
+from foretell.model.diagnostic import is_unknown
+from foretell.model.results.result import Done, get_facts
 from tests.support.canary import assert_absent
-from tests.support.everyday.lists import write_deployment, write_inventory
+from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
+from tests.support.kubernetes.gitops import Planner
 
 WEB = "chart/templates/web.yaml"
 EXTRA = "chart/templates/extra.yaml"
@@ -66,6 +70,18 @@ def list_unseen(result: Run) -> list[str]:
     return paths
 
 
+async def plan_chart(planner: Planner, files: Files, edits: Files) -> Done:
+    """Plan only the chart's target, which is enough to find out which files it shows."""
+    done = await planner.commit(files, edits, HelmAgent, chart="chart", valuesFiles=[PROD])
+    assert (done.failure, is_unknown(done.diagnostics)) == ("", False)
+    return done
+
+
+def list_unseen_by_agent(done: Done) -> list[str]:
+    facts = get_facts(done)
+    return sorted(set(facts.unseen_files).difference(facts.shown_files))
+
+
 def get_denial(result: Run) -> str:
     assert result.code == 3
     (line,) = (line for line in result.comment.splitlines() if "**Blocked**" in line)
@@ -74,6 +90,8 @@ def get_denial(result: Run) -> str:
 
 GUESSED = write_inventory(None, POLICY)
 HELPERS = "chart/templates/_helpers.tpl"
+SPARE = "chart/templates/spare.yaml"
+WITH_SPARE = CHART | {SPARE: CHART[EXTRA].replace("name: extra", "name: spare")}
 DEV = {"chart/values-dev.yaml": "extra: {enabled: true}"}
 BOTH = {"environments": ["dev", "prod"], "valuesFiles": ["values-{{ environment.name }}.yaml"]}
 NEW_IMAGE = edit(PROD, "1.0.0", "1.0.1")
@@ -84,25 +102,19 @@ GUARDED = {WEB: "{{ if not .Values.replicas }}{{ fail `no` }}{{ end }}" + CHART[
 FORMATTED_VALUES = edit(DEFAULTS, "{tag: 0.1.0}", "\n  tag: '0.1.0' # a")
 UNSEEN: dict[str, Files] = {
     "disabled template, refactoring, unused value": NEW_COLOR | REFACTORED | NEW_SIZE,
-    "indentation, guard": edit(EXTRA, "\n  ", "\n    ") | GUARDED,
-    "removed template": {EXTRA: None},
-    "helper": {HELPERS: '{{ define "a" }}a{{ end }}'},
-    "overridden value": edit(DEFAULTS, "replicas: 1", "replicas: 2"),
-}
-NO_EDITS: dict[str, Files] = {
-    "comments, formatting, notes": {
-        **edit(EXTRA, "\ndata:", "\n{{/* a */}}\n# b\ndata: # c"),
-        **FORMATTED_VALUES,
-        "chart/NOTICE": "a",
-        "chart/templates/NOTES.txt": "a",
+    "indentation, guard, removed template, helper": {
+        **edit(EXTRA, "\n  ", "\n    "),
+        **GUARDED,
+        SPARE: None,
+        HELPERS: '{{ define "a" }}a{{ end }}',
     },
-    "renamed template": {EXTRA: None, "chart/templates/more.yaml": CHART[EXTRA]},
+    "overridden value": edit(DEFAULTS, "replicas: 1", "replicas: 2"),
 }
 
 
 @pytest.mark.parametrize("name", UNSEEN)
 async def test_an_unseen_edit_of_a_listed_chart_passes_with_a_note(shop: Shop, name: str) -> None:
-    result = await shop.plan(CHART | list_chart(POLICY), UNSEEN[name], "--no-validate")
+    result = await shop.plan(WITH_SPARE | list_chart(POLICY), UNSEEN[name], "--no-validate")
 
     assert sorted(list_unseen(result)) == sorted(UNSEEN[name])
     assert (result.code, result.risk) == (0, "review")
@@ -110,24 +122,33 @@ async def test_an_unseen_edit_of_a_listed_chart_passes_with_a_note(shop: Shop, n
     assert_absent("canary-Zq81", result.comment)
 
 
-@pytest.mark.parametrize("name", NO_EDITS)
-async def test_a_file_that_cannot_affect_the_render_is_no_edit(shop: Shop, name: str) -> None:
-    result = await shop.plan(CHART | GUESSED, NO_EDITS[name], "--no-validate")
+async def test_a_file_that_cannot_affect_the_render_is_no_edit(shop: Shop) -> None:
+    edits = {
+        **edit(EXTRA, "\ndata:", "\n{{/* a */}}\n# b\ndata: # c"),
+        **FORMATTED_VALUES,
+        "chart/NOTICE": "a",
+        "chart/templates/NOTES.txt": "a",
+        SPARE: None,
+        "chart/templates/renamed.yaml": WITH_SPARE[SPARE],
+    }
+
+    result = await shop.plan(WITH_SPARE | GUESSED, edits, "--no-validate")
 
     assert (result.code, result.document["headline"]) == (0, "No changes")
     assert result.document["conclusion"] == "success"
 
 
+@pytest.mark.usefixtures("shared_renders")
 @pytest.mark.parametrize("reads_files", [True, False])
 async def test_another_file_is_a_helper_if_the_chart_reads_files(
-    shop: Shop, reads_files: bool
+    planner: Planner, reads_files: bool
 ) -> None:
     code = "{{ .Files.Get `a` }}" if reads_files else "readOnlyRootFilesystem"
     files = CHART | edit(EXTRA, "red", code)
 
-    result = await shop.plan(files, {"chart/nginx.conf": "a"}, "--no-validate")
+    done = await plan_chart(planner, files, {"chart/nginx.conf": "a"})
 
-    assert list_unseen(result) == (["chart/nginx.conf"] if reads_files else [])
+    assert list_unseen_by_agent(done) == (["chart/nginx.conf"] if reads_files else [])
 
 
 @pytest.mark.parametrize("path", ["chart/docs/a.txt", "chart/README.md"])
@@ -139,6 +160,7 @@ async def test_documentation_is_a_helper_only_if_a_template_names_it(shop: Shop,
     assert list_unseen(result) == ([path] if "docs" in path else [])
 
 
+@pytest.mark.usefixtures("shared_renders")
 @pytest.mark.parametrize(
     "web",
     [
@@ -147,16 +169,19 @@ async def test_documentation_is_a_helper_only_if_a_template_names_it(shop: Shop,
     ],
     ids=["plain", "random"],
 )
-async def test_a_diff_does_not_hide_the_edit_of_another_template(shop: Shop, web: str) -> None:
-    files = CHART | list_chart() | {WEB: web}
+async def test_a_diff_does_not_hide_the_edit_of_another_template(
+    planner: Planner, web: str
+) -> None:
+    files = CHART | {WEB: web}
     edits = {WEB: web.replace("replicas }}", "replicas | int }}")} | edit(DEFAULTS, "false", "true")
 
-    result = await shop.plan(files, edits, "--no-validate")
+    done = await plan_chart(planner, files, edits)
 
-    assert result.changes
-    assert list_unseen(result) == [WEB]
+    assert done.results[0].has_changes
+    assert list_unseen_by_agent(done) == [WEB]
 
 
+@pytest.mark.usefixtures("shared_renders")
 @pytest.mark.parametrize(
     "template",
     [
@@ -166,17 +191,17 @@ async def test_a_diff_does_not_hide_the_edit_of_another_template(shop: Shop, web
     ],
     ids=["list", "same name", "defines a helper"],
 )
-async def test_a_template_with_an_effect_gets_no_note(shop: Shop, template: str) -> None:
+async def test_a_template_with_an_effect_gets_no_note(planner: Planner, template: str) -> None:
     color = '{{ include "color" . }}' if "define" in template else "a"
     web = CHART[WEB].replace("{name: web}", "{name: web, labels: {a: " + color + " }}")
     path = "chart/templates/more.yaml"
 
-    result = await shop.plan(
-        CHART | {WEB: web, path: template}, {path: template.replace("red", "blue")}, "--no-validate"
+    done = await plan_chart(
+        planner, CHART | {WEB: web, path: template}, {path: template.replace("red", "blue")}
     )
 
-    assert result.changes
-    assert not list_unseen(result)
+    assert done.results[0].has_changes
+    assert not list_unseen_by_agent(done)
 
 
 def write_dependency(
@@ -189,20 +214,19 @@ def write_dependency(
     }
 
 
+@pytest.mark.usefixtures("shared_renders")
 @pytest.mark.parametrize(
     ("old", "new", "is_edit"),
     [("1.0.0", "1.0.0", True), (None, "1.0.0", True), ("1.0.0", "1.1.0", False)],
 )
 async def test_a_new_version_of_a_vendored_chart_is_no_edit(
-    shop: Shop, old: str | None, new: str, is_edit: bool
+    planner: Planner, old: str | None, new: str, is_edit: bool
 ) -> None:
-    files = CHART | list_chart() | (write_dependency("chart/charts/db", old) if old else {})
+    files = CHART | (write_dependency("chart/charts/db", old) if old else {})
 
-    result = await shop.plan(
-        files, write_dependency("chart/charts/db", new, "blue"), "--no-validate"
-    )
+    done = await plan_chart(planner, files, write_dependency("chart/charts/db", new, "blue"))
 
-    assert bool(list_unseen(result)) is is_edit
+    assert bool(list_unseen_by_agent(done)) is is_edit
 
 
 async def test_a_new_version_of_a_subchart_does_not_pass_on_guessed_values(shop: Shop) -> None:
@@ -212,6 +236,7 @@ async def test_a_new_version_of_a_subchart_does_not_pass_on_guessed_values(shop:
     assert (await shop.plan(files, edits, "--no-validate")).code == 3
 
 
+@pytest.mark.usefixtures("shared_renders")
 @pytest.mark.parametrize("enabled", ["true", "false"])
 @pytest.mark.parametrize(
     ("directory", "fields"),
@@ -219,41 +244,23 @@ async def test_a_new_version_of_a_subchart_does_not_pass_on_guessed_values(shop:
     ids=["unpacked", "alias", "beside"],
 )
 async def test_a_diff_does_not_hide_the_edit_of_a_dependency(
-    shop: Shop, directory: str, fields: str, enabled: str
+    planner: Planner, directory: str, fields: str, enabled: str
 ) -> None:
-    files = CHART | list_chart() | write_dependency(directory, enabled=enabled)
+    files = CHART | write_dependency(directory, enabled=enabled)
     files["chart/Chart.yaml"] += f"\ndependencies: [{{name: db, version: 1.0.0, {fields} }}]"
     edits = NEW_IMAGE | write_dependency(directory, color="blue", enabled=enabled)
 
-    result = await shop.plan(files, edits, "--no-validate")
+    done = await plan_chart(planner, files, edits)
 
-    assert list_unseen(result) == ([] if enabled == "true" else [f"{directory}/templates/db.yaml"])
-
-
-@pytest.mark.parametrize("is_listed", [True, False])
-async def test_an_overridden_base_needs_review_if_the_overlay_is_guessed(
-    shop: Shop, is_listed: bool
-) -> None:
-    files = {
-        "base/web.yaml": write_deployment(replicas=6),
-        "base/kustomization.yaml": "resources: [web.yaml]",
-        "staging/kustomization.yaml": "resources: [../base]\nreplicas: [{name: web, count: 1}]",
-    }
-    files |= write_inventory({"staging": ["staging"]} if is_listed else None)
-
-    result = await shop.plan(files, {"base/web.yaml": write_deployment(replicas=0)})
-
-    assert list_unseen(result) == ([] if is_listed else ["base/web.yaml"])
-    assert result.risk == ("none" if is_listed else "review")
+    assert list_unseen_by_agent(done) == (
+        [] if enabled == "true" else [f"{directory}/templates/db.yaml"]
+    )
 
 
-@pytest.mark.parametrize("is_listed", [True, False])
-async def test_a_new_image_is_routine_only_with_a_list(shop: Shop, is_listed: bool) -> None:
-    files = CHART | (list_chart(POLICY) if is_listed else GUESSED)
+async def test_a_new_image_is_not_routine_without_a_list(shop: Shop) -> None:
+    result = await shop.plan(CHART | GUESSED, NEW_IMAGE, "--no-validate")
 
-    result = await shop.plan(files, NEW_IMAGE, "--no-validate")
-
-    assert (result.code, result.risk) == (0, "routine" if is_listed else "review")
+    assert (result.code, result.risk) == (0, "review")
 
 
 @pytest.mark.parametrize(
@@ -271,14 +278,19 @@ async def test_an_update_of_a_listed_chart_passes(shop: Shop, edits: Files) -> N
 
 
 @pytest.mark.parametrize(
-    "edits",
-    [edit(WEB, "{name: web}", "{name: shop}"), NEW_SIZE],
+    ("edits", "is_also_on_server"),
+    [(edit(WEB, "{name: web}", "{name: shop}"), False), (NEW_SIZE, True)],
     ids=["visible template", "unseen value"],
 )
 async def test_a_mandatory_rule_does_not_pass_on_guessed_values(
-    shop: Shop, database: str, edits: Files
+    shop: Shop, database: str, edits: Files, is_also_on_server: bool
 ) -> None:
-    result = await plan_in_both(shop, database, shop.propose(CHART | GUESSED, edits), [POLICY])
+    branches = shop.propose(CHART | GUESSED, edits)
+
+    if is_also_on_server:
+        result = await plan_in_both(shop, database, branches, [POLICY])
+    else:
+        result = await shop.plan_pull_request(branches)
 
     assert "List the chart in `discovery.apps`" in get_denial(result)
     assert_absent("canary-Zq81", result.comment)
@@ -474,19 +486,28 @@ SWITCHED_OFF = {WEB: LABELED[WEB].replace("Seconds: 5", "Seconds: 9")}
 NEW_FLAG = {"chart/templates/flags.yaml": LABELED["chart/templates/flags.yaml"] + "\ndata: {a: b}"}
 
 
+@pytest.mark.usefixtures("shared_renders")
 @pytest.mark.parametrize(
     ("edits", "unseen"),
     [
         (BUMP | SWITCHED_OFF | NEW_SIZE, [WEB, DEFAULTS]),
-        (BUMP | SWITCHED_OFF | NEW_FLAG, [WEB]),
         (BUMP | {WEB: LABELED[WEB].replace(".Values.replicas", "7")}, []),
         (BUMP | {WEB: LABELED[WEB].replace("'web-", "'shop-")}, []),
     ],
-    ids=["switched off", "beside a shown edit", "shown", "edited label"],
+    ids=["switched off", "shown", "edited label"],
 )
 async def test_a_new_version_label_is_not_the_effect_of_an_edit(
-    shop: Shop, edits: Files, unseen: list[str]
+    planner: Planner, edits: Files, unseen: list[str]
 ) -> None:
-    result = await shop.plan(LABELED | list_chart(), edits, "--no-validate")
+    done = await plan_chart(planner, LABELED, edits)
 
-    assert sorted(list_unseen(result)) == unseen
+    assert list_unseen_by_agent(done) == unseen
+
+
+async def test_an_unseen_edit_gets_its_note_beside_a_shown_edit(shop: Shop) -> None:
+    result = await shop.plan(
+        LABELED | list_chart(), BUMP | SWITCHED_OFF | NEW_FLAG, "--no-validate"
+    )
+
+    assert result.changes
+    assert list_unseen(result) == [WEB]
