@@ -20,6 +20,7 @@ from tests.support.tools.downloads import make_opa
 EXAMPLES = ROOT / "examples" / "policies"
 
 
+@pytest.mark.usefixtures("shared_renders")  # most tests compile and evaluate the same good rules
 class TestOpaTool(OpaContract):
     @pytest.fixture
     def opa(self, real_tool: Callable[[str], Path]) -> Opa:

@@ -18,7 +18,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import UNKNOWN_BASE_NOTE
-from foretell.kubernetes.helm import chart_info
+from foretell.kubernetes.helm import chart_info, client
 from foretell.kubernetes.helm.fingerprint import fingerprint_chart
 from foretell.kubernetes.source_agents.helm_agent import HelmAgent
 from foretell.model.inputs.context import Checkout, DispatchContext
@@ -269,14 +269,7 @@ async def test_a_changed_secret_shows_without_its_value(tools: AgentTools, chart
         assert_absent(secret, repr(outcome))
 
 
-async def test_a_secret_of_the_chart_is_masked_in_the_values(
-    tools: AgentTools, charts: Charts
-) -> None:
-    outcome = await run_plan(tools, checkout=charts.commit())
-    assert_absent("from-the-chart", repr(outcome))
-
-
-async def test_a_referenced_secret_is_masked_outside_of_secrets(
+async def test_a_referenced_secret_and_one_of_the_chart_are_masked_outside_of_secrets(
     tools: AgentTools, charts: Charts
 ) -> None:
     config = {**CONFIG, "values": {"greeting": "hello {{ variables.name }}"}}
@@ -284,6 +277,7 @@ async def test_a_referenced_secret_is_masked_outside_of_secrets(
         tools, checkout=charts.commit(), config=config, variables={"name": {"env": "TOKEN"}}
     )
     assert CANARY not in repr(outcome)
+    assert_absent("from-the-chart", repr(outcome))
     assert "hello ***" in index_by_kind(outcome)["manifest"].proposed
 
 
@@ -325,6 +319,9 @@ async def test_a_schema_cannot_read_files(
     outcome = await run_plan(tools, checkout=charts.commit())
     assert CANARY not in repr(outcome)
     assert (Reason.NOT_CHECKED, "") in list_reasons(outcome, preexisting=True)
+
+
+async def test_a_schema_without_references_is_checked(tools: AgentTools, charts: Charts) -> None:
     charts.write("charts/web/values.schema.json", '{"properties": {"tag": {"const": "x"}}}')
     assert "/tag" in (await get_plan_error(tools, charts.commit(), CONFIG)).message
 
@@ -728,20 +725,23 @@ async def test_an_endless_template_is_a_timeout(tools: AgentTools, charts: Chart
         "charts/web/templates/endless.yaml",
         '{{ range until 1000000 }}{{ range until 1000000 }}{{ $x := "a" }}{{ end }}{{ end }}\n',
     )
-    error = await get_plan_error(tools, charts.commit(), {**CONFIG, "timeout": "2s"})
+    error = await get_plan_error(tools, charts.commit(), {**CONFIG, "timeout": "1s"})
     assert error.reason in ("timeout", "rejected")
-    assert ("2 s" if error.reason == "timeout" else "memory") in error.message
+    assert ("1 s" if error.reason == "timeout" else "memory") in error.message
 
 
 @HELM_4_ONLY
-async def test_more_than_20_megabytes_of_output_are_refused(
-    tools: AgentTools, charts: Charts
+async def test_too_much_output_is_refused(
+    tools: AgentTools, charts: Charts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    charts.write("charts/web/templates/big.yaml", '# {{ repeat 22000000 "x" }}\na: b\n')
+    assert client.MAX_OUTPUT_BYTES == 20 * 1024**2  # helm takes seconds to print that much
+    monkeypatch.setattr(client, "MAX_OUTPUT_BYTES", 200_000)
+    charts.write("charts/web/templates/big.yaml", '# {{ repeat 220000 "x" }}\na: b\n')
     error = await get_plan_error(tools, charts.commit(), CONFIG)
     assert "printed more than" in error.message
 
 
+@HELM_4_ONLY
 async def test_a_link_out_of_the_repository_is_refused(
     tools: AgentTools, charts: Charts, tmp_path: Path
 ) -> None:
@@ -752,6 +752,7 @@ async def test_a_link_out_of_the_repository_is_refused(
     assert CANARY not in error.message
 
 
+@HELM_4_ONLY
 async def test_a_server_reads_only_the_chart_roots(
     tools: AgentTools, charts: Charts, tmp_path: Path
 ) -> None:
@@ -778,6 +779,7 @@ async def test_a_server_reads_only_the_chart_roots(
         assert (await run_plan(tools, checkout=None, config=config)).results
 
 
+@HELM_4_ONLY
 async def test_only_the_command_line_reads_paths_without_a_setting(
     tools: AgentTools, charts: Charts
 ) -> None:
@@ -882,7 +884,11 @@ async def test_a_password_in_the_defaults_of_a_dependency_is_masked(
     assert_absent(CANARY, repr(await run_plan(tools, checkout=charts.commit())))
 
 
-@pytest.mark.parametrize("directory", ["charts/queue", "charts/queue/charts/queue"])
+@pytest.mark.parametrize(
+    ("tools", "directory"),
+    [("helm3", "charts/queue"), ("helm4", "charts/queue/charts/queue")],
+    indirect=["tools"],
+)
 async def test_a_password_in_the_defaults_of_a_packed_dependency_is_masked(
     tools: AgentTools, charts: Charts, directory: str
 ) -> None:

@@ -1,7 +1,10 @@
 """Dependencies from another directory (`file://`), compared with `helm dependency build`."""
 
+import json
 import re
+import shutil
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -64,30 +67,53 @@ def build_dependencies(helm: Path, root: Path) -> None:
     run_helm(helm, "dependency", "build", "--skip-refresh", root / "web")
 
 
+def write_queues(root: Path, variants: Sequence[Files]) -> None:
+    """Write `web` with one dependency for each variant of the files of `queue`."""
+    names = [f"queue{number}" for number in range(len(variants))]
+    for name, edits in zip(names, variants, strict=True):
+        files = {
+            path.replace("queue", name): str(text).replace("name: queue", f"name: {name}")
+            for path, text in {**CHARTS, **edits}.items()
+        }
+        write_files(root, files)
+
+    entries = [{"name": name, "version": "^1", "repository": f"file://../{name}"} for name in names]
+    chart = {"apiVersion": "v2", "name": "web", "version": "1.0.0", "dependencies": entries}
+    write_files(root, {"web/Chart.yaml": json.dumps(chart)})
+
+
+def assert_copy_renders_like_built_chart(helm: Path, root: Path) -> None:
+    copy = open_chart(CheckoutTree(root, "web"), root / "cache", {}).path
+    build_dependencies(helm, root)
+    assert run_helm(helm, "template", copy) == run_helm(helm, "template", root / "web")
+
+
+def test_a_helmignore_applies_to_the_files_of_its_own_dependency(
+    helm: Path, tmp_path: Path
+) -> None:
+    patterns = (
+        "local*",
+        "\ufeff*.txt\r\n",
+        "# b.txt\n\n /a.txt \nmore/\nb.txt/",
+        "docs/*.txt",
+        "[^a].tx?\n\\[a\\].txt",
+        "[!a].txt",
+        "![^d]*",
+    )
+    write_queues(tmp_path, [{"queue/.helmignore": text} for text in patterns])
+    assert_copy_renders_like_built_chart(helm, tmp_path)
+
+
 @pytest.mark.parametrize(
-    ("helm", "chart", "patterns"),
-    [
-        ("helm4", "queue", "local*"),
-        ("helm4", "queue", "\ufeff*.txt\r\n"),
-        ("helm4", "queue", "# b.txt\n\n /a.txt \nmore/\nb.txt/"),
-        ("helm4", "queue", "docs/*.txt"),
-        ("helm4", "queue", "[^a].tx?\n\\[a\\].txt"),
-        ("helm4", "queue", "[!a].txt"),
-        ("helm4", "queue", "![^d]*"),
-        ("helm4", "web", "local*"),
-        ("helm4", "web", "![^d]*"),
-        ("helm3", "web", "docs/*.txt"),
-        ("helm3", "queue", "![^d]*"),
-    ],
+    ("helm", "patterns"),
+    [("helm4", "local*"), ("helm4", "![^d]*"), ("helm3", "docs/*.txt")],
     indirect=["helm"],
 )
 def test_a_helmignore_applies_to_the_files_of_its_own_chart(
-    helm: Path, tmp_path: Path, chart: str, patterns: str
+    helm: Path, tmp_path: Path, patterns: str
 ) -> None:
-    write_files(tmp_path, {**CHARTS, f"{chart}/.helmignore": patterns})
-    copy = open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).path
-    build_dependencies(helm, tmp_path)
-    assert run_helm(helm, "template", copy) == run_helm(helm, "template", tmp_path / "web")
+    write_files(tmp_path, {**CHARTS, "web/.helmignore": patterns})
+    assert_copy_renders_like_built_chart(helm, tmp_path)
 
 
 @pytest.mark.parametrize("pattern", ["docs/**", "[a", "[]", "a\\", "[a-]"])
@@ -112,12 +138,19 @@ def test_a_broken_link_is_named(tmp_path: Path, chart: str) -> None:
 
 def test_a_broken_link_in_an_ignored_directory_is_skipped(helm: Path, tmp_path: Path) -> None:
     write_files(tmp_path, {**CHARTS, "web/.helmignore": "docs", "web/docs/link": Path("missing")})
-    copy = open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).path
-    build_dependencies(helm, tmp_path)
-    assert run_helm(helm, "template", copy) == run_helm(helm, "template", tmp_path / "web")
+    assert_copy_renders_like_built_chart(helm, tmp_path)
 
 
 REMOTE_WEB = WEB.replace("file://../queue", "https://charts.example.test")
+
+
+@pytest.fixture(scope="module")
+def built(find_real_tool: FindTool, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
+    """Return a directory in which `web` has a packed copy of `queue`, and the render of `web`."""
+    helm, root = find_real_tool("helm4"), tmp_path_factory.mktemp("built")
+    write_files(root, {**CHARTS, "queue/.helmignore": "*.md", "queue/bom": "\ufefftext"})
+    build_dependencies(helm, root)
+    return root, run_helm(helm, "template", root / "web")
 
 
 @pytest.mark.parametrize(
@@ -139,11 +172,10 @@ REMOTE_WEB = WEB.replace("file://../queue", "https://charts.example.test")
 )
 @HELM_4_ONLY
 def test_an_outdated_copy_in_charts_is_used_with_a_warning(
-    helm: Path, tmp_path: Path, edits: Files, reason: str
+    helm: Path, built: tuple[Path, str], tmp_path: Path, edits: Files, reason: str
 ) -> None:
-    write_files(tmp_path, {**CHARTS, "queue/.helmignore": "*.md", "queue/bom": "\ufefftext"})
-    build_dependencies(helm, tmp_path)
-    before = run_helm(helm, "template", tmp_path / "web")
+    root, before = built
+    shutil.copytree(root, tmp_path, dirs_exist_ok=True)
     write_files(tmp_path, edits)
     chart = open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {})
     assert run_helm(helm, "template", chart.path) == before
@@ -201,22 +233,18 @@ NESTED = "dependencies: [{name: cache, version: 1.0.0}]\n"
 NESTED_CHART = {"queue/charts/cache/Chart.yaml": QUEUE.replace("queue", "cache") % "1.0.0"}
 
 
-@pytest.mark.parametrize(
-    "files",
-    [
+def test_a_copy_that_helm_just_packed_gets_no_warning(helm: Path, tmp_path: Path) -> None:
+    variants = [
         *(
             {"queue/Chart.yaml": QUEUE.replace("1.0", app_version) % "1.0.0"}
             for app_version in ("2024.101", "20240101.1", "1234567", "0", "true")
         ),
         {**NESTED_CHART, "queue/requirements.yaml": NESTED},
         {**NESTED_CHART, "queue/Chart.yaml": QUEUE.replace("v2", "v1") % "1.0.0" + NESTED},
-    ],
-)
-def test_a_copy_that_helm_just_packed_gets_no_warning(
-    helm: Path, tmp_path: Path, files: Files
-) -> None:
-    write_files(tmp_path, {**CHARTS, **files})
+    ]
+    write_queues(tmp_path, variants)
     build_dependencies(helm, tmp_path)
+    assert len(list((tmp_path / "web/charts").iterdir())) == len(variants)
     assert open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
 
 

@@ -3,6 +3,7 @@
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -35,19 +36,26 @@ data:
     exec shop
 """
 
-Render = Callable[..., str]
+
+class Renders(NamedTuple):
+    """Separate runs of helm with the chart's defaults, and with other values."""
+
+    base: list[str]
+    head: list[str]
 
 
-@pytest.fixture(params=["helm3", "helm4"])
-def render(
-    request: pytest.FixtureRequest, real_tool: Callable[[str], Path], tmp_path: Path
-) -> Render:
-    helm = str(real_tool(request.param))
+@pytest.fixture(scope="module", params=["helm3", "helm4"])
+def renders(
+    request: pytest.FixtureRequest,
+    find_real_tool: Callable[[str], Path],
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Renders:
+    helm, directory = str(find_real_tool(request.param)), tmp_path_factory.mktemp("chart")
 
     def run(*arguments: str) -> str:
         process = subprocess.run(
             [helm, *arguments],
-            cwd=tmp_path,
+            cwd=directory,
             capture_output=True,
             text=True,
             timeout=TIMEOUT,
@@ -56,20 +64,23 @@ def render(
         return process.stdout
 
     run("create", "shop")
-    (tmp_path / "shop" / "templates" / "extra.yaml").write_text(EXTRA)
-    return lambda *values: run("template", "web", "shop", *(f"--set={value}" for value in values))
+    (directory / "shop" / "templates" / "extra.yaml").write_text(EXTRA)
+    return Renders(
+        [run("template", "web", "shop") for _ in range(3)],
+        [run("template", "web", "shop", "--set=given=hunter2,replicaCount=3") for _ in range(2)],
+    )
 
 
-def test_unchanged_chart_has_no_changes(render: Render) -> None:
-    result = compare(render(), render(), CompareOptions(base_second_render=render()))
+def test_unchanged_chart_has_no_changes(renders: Renders) -> None:
+    base, head, second = renders.base
+    result = compare(base, head, CompareOptions(base_second_render=second))
     assert result.has_changes is False
     assert result.warnings == ("1 field differs on each render",)
 
 
-def test_changed_values_show_renames_and_mask_the_secret(render: Render) -> None:
-    values = ("given=hunter2", "replicaCount=3")
-    options = CompareOptions(base_second_render=render(), head_second_render=render(*values))
-    result = compare(render(), render(*values), options)
+def test_changed_values_show_renames_and_mask_the_secret(renders: Renders) -> None:
+    options = CompareOptions(base_second_render=renders.base[1], head_second_render=renders.head[1])
+    result = compare(renders.base[0], renders.head[0], options)
     tags = {(change.kind, change.action): change.tags for change in result.changes}
     assert tags.keys() == {
         ("ConfigMap", Action.ADD),
@@ -84,8 +95,8 @@ def test_changed_values_show_renames_and_mask_the_secret(render: Render) -> None
         assert_absent(text, repr(secret))
 
 
-def test_removed_chart_keeps_annotated_objects(render: Render) -> None:
-    result = compare(render(), "")
+def test_removed_chart_keeps_annotated_objects(renders: Renders) -> None:
+    result = compare(renders.base[0], "")
     assert (count_changes(result.changes).kept, result.deletes_everything) == (1, False)
     hooks = [change.name for change in result.changes if change.tags == ("hook: test",)]
     assert hooks == ["web-shop-test-connection"]

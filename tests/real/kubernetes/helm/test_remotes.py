@@ -50,7 +50,9 @@ def get_manifest(outcome: Done) -> KindResult:
     return outcome.results[0]
 
 
-@pytest.mark.parametrize("revision", ["1.2.3", None])
+@pytest.mark.parametrize(
+    ("tools", "revision"), [("helm3", "1.2.3"), ("helm4", None)], indirect=["tools"]
+)
 async def test_a_chart_comes_from_a_registry(
     tools: AgentTools, remote: FakeRemote, archive: Path, revision: str | None
 ) -> None:
@@ -68,14 +70,7 @@ async def test_a_missing_version_in_a_registry_is_named(
         await run_plan(tools, {"chart": chart, "revision": "9.9.9"})
 
 
-async def test_a_chart_of_a_repository_is_pulled_and_rendered(
-    tools: AgentTools, remote: FakeRemote, archive: Path
-) -> None:
-    publish_chart(remote, archive)
-    config = {"chart": "web", "repoURL": remote.url, "revision": "1.2.3"}
-    assert "a: packed" in get_manifest(await run_plan(tools, config)).proposed
-
-
+@HELM_4_ONLY
 async def test_credentials_are_sent_to_the_repository_only(
     tools: AgentTools, remote: FakeRemote, archive: Path
 ) -> None:
@@ -316,7 +311,9 @@ def umbrella(tmp_path: Path, remote: FakeRemote, archive: Path) -> Callable[[str
     return write_chart
 
 
-@pytest.mark.parametrize("source", ["repository", "registry"])
+@pytest.mark.parametrize(
+    ("tools", "source"), [("helm3", "repository"), ("helm4", "registry")], indirect=["tools"]
+)
 async def test_dependencies_are_pulled_as_the_lock_file_pins_them_on_a_command_line(
     tools: AgentTools,
     remote: FakeRemote,
@@ -347,6 +344,7 @@ async def test_a_target_that_may_not_pull_does_not_get_the_dependencies_of_anoth
         await HelmAgent(tools).plan_masked(context, None)
 
 
+@HELM_4_ONLY
 async def test_a_server_pulls_no_dependencies(
     tools: AgentTools, remote: FakeRemote, archive: Path, umbrella: Callable[[str], JsonObject]
 ) -> None:

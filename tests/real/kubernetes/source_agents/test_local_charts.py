@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from foretell.system.settings import make_settings
+from foretell.testing.agents import agent_tools
 from tests.support.canary import assert_absent
 from tests.support.git import Files
 from tests.support.kubernetes.affected import (
@@ -182,6 +184,18 @@ async def planner(real_tool, tmp_path: Path) -> AsyncIterator[Planner]:
         yield planner
 
 
+@pytest.fixture
+async def uncounted_planner(
+    real_tool, shared_renders: None, tmp_path: Path
+) -> AsyncIterator[Planner]:
+    """Like `planner`, but tests share equal runs of the tools."""
+    settings = make_settings(
+        helm=real_tool("helm4"), kustomize=real_tool("kustomize"), cache_dir=tmp_path / "cache"
+    )
+    async with agent_tools(settings, trusted=True) as tools:
+        yield Planner(tools, tmp_path)
+
+
 @pytest.mark.parametrize("edits", [README, EDITED_QUEUE], ids=["docs", "another chart"])
 async def test_an_unrelated_change_builds_nothing(planner: Planner, edits: Files) -> None:
     assert_unaffected(await planner.commit(FLEET, edits))
@@ -189,11 +203,13 @@ async def test_an_unrelated_change_builds_nothing(planner: Planner, edits: Files
 
 
 @pytest.mark.parametrize("name", CHANGES)
-async def test_the_result_equals_that_of_rendering_everything(planner: Planner, name: str) -> None:
+async def test_the_result_equals_that_of_rendering_everything(
+    uncounted_planner: Planner, name: str
+) -> None:
     files, edits = CHANGES[name]
 
-    everything = await planner.commit({**FLEET, **files}, edits, plans_all=True)
-    affected = await planner.commit({**FLEET, **files}, edits)
+    everything = await uncounted_planner.commit({**FLEET, **files}, edits, plans_all=True)
+    affected = await uncounted_planner.commit({**FLEET, **files}, edits)
 
     assert list_changes(everything) or everything.failure
     assert affected.failure == everything.failure

@@ -8,12 +8,13 @@ from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.helm.client import get_helm, inspect_helm
 from foretell.kubernetes.kustomize import renderer
 from foretell.kubernetes.kustomize.build import ROOT_FILE
 from foretell.kubernetes.kustomize.cli import run_kustomize
 from foretell.system import cache_entries
-from foretell.system.api_server import CannotStart
+from foretell.system.api_server import ApiServers, CannotStart
 from foretell.system.isolation import process, sandbox
 from foretell.system.isolation.sandbox_pool import SandboxPool
 from foretell.system.settings import make_settings
@@ -31,6 +32,7 @@ from tests.support.everyday.sources import (
     write_object,
 )
 from tests.support.git import Files
+from tests.support.kubernetes.gitops import Planner
 
 SETTINGS = "apps/web/prod/kustomization.yaml"
 FIELDS = {f"field{n}": {"type": "string", "description": f"{n:0400}"} for n in range(1000)}
@@ -204,7 +206,7 @@ async def run_in_turn(_: object, function: Any, *args: Any, **kwargs: Any) -> An
 
 
 @pytest.fixture
-def dry_runs(shop: Shop) -> list[object]:
+def dry_runs(monkeypatch: pytest.MonkeyPatch) -> list[object]:
     """Turn validation on, and record the dry runs instead of starting a server."""
     recorded: list[object] = []
 
@@ -212,11 +214,20 @@ def dry_runs(shop: Shop) -> list[object]:
         recorded.append(dry_run)
         raise CannotStart("it isn't installed")
 
-    shop.monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    shop.monkeypatch.setattr(
+    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+    monkeypatch.setattr(
         "foretell.kubernetes.findings.validation.session.perform_dry_run", perform_dry_run
     )
     return recorded
+
+
+async def plan_with_validation(planner: Planner, files: Files, edits: Files) -> None:
+    """Plan a change with only the cluster's agent, which decides on the dry runs."""
+    tools = replace(planner.tools, api_servers=ApiServers(planner.tools.toolchain, None))
+    done = await replace(planner, tools=tools).commit(
+        files, edits, path="clusters/prod", applicationRows=True
+    )
+    assert any(row.results[0].has_changes for row in (done, *done.applications.values()))
 
 
 POLICY = write_object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", {})
@@ -234,7 +245,7 @@ POLICY = write_object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPol
     ],
 )
 async def test_the_api_server_starts_only_if_it_could_refuse_something(
-    shop: Shop,
+    planner: Planner,
     dry_runs: list[object],
     *,
     kind: str,
@@ -245,8 +256,8 @@ async def test_the_api_server_starts_only_if_it_could_refuse_something(
     api, _, name = kind.rpartition("/")
     pod = {"containers": [{"name": "main", "image": "web:1"}]}
     text = write_object(api, name, {"template": {"spec": pod}})
-    shop.propose(make_cluster() | others | {MANIFEST: text}, {MANIFEST: text.replace(*edit)})
-    assert (await shop.plan_on_laptop()).changes
+    files = make_cluster() | others | {MANIFEST: text}
+    await plan_with_validation(planner, files, {MANIFEST: text.replace(*edit)})
     assert bool(dry_runs) == starts
 
 
@@ -265,21 +276,8 @@ patches:
 """
 
 
-@pytest.mark.parametrize(
-    ("rule", "patches", "counts"),
-    [
-        (FOR_CRDS, "", False),
-        (FOR_CRDS, WIDEN, True),
-        ({"apiGroups": ["apps"]}, "", True),
-        ({"apiGroups": [""]}, "", True),
-        ({"apiGroups": ["*"]}, "", True),
-        ({"apiGroups": ["zoo.test", None]}, "", True),  # the API server reads the core group
-        ("${EXTRA_RULE}", "", True),
-    ],
-)
-async def test_a_new_image_needs_only_the_policies_that_can_read_it(
-    shop: Shop, work: Work, dry_runs: list[object], *, rule: object, patches: str, counts: bool
-) -> None:
+def write_new_image(rule: object, patches: str = "") -> tuple[Files, Files]:
+    """Return a cluster with a policy in a source of its own, and the edit of an image."""
     pod = {"containers": [{"name": "main", "image": "web:1"}]}
     text = write_object("apps/v1", "Deployment", {"template": {"spec": pod}})
     files = {
@@ -288,9 +286,42 @@ async def test_a_new_image_needs_only_the_policies_that_can_read_it(
         "bundle/kustomization.yaml": f"resources: [policy.yaml]\n{patches}",
         "bundle/policy.yaml": write_policy(rule),
     }
-    shop.propose(make_cluster() | files, {MANIFEST: text.replace("web:1", "web:2")})
+    return make_cluster() | files, {MANIFEST: text.replace("web:1", "web:2")}
+
+
+@pytest.mark.parametrize(("rule", "counts"), [(FOR_CRDS, False), ({"apiGroups": ["apps"]}, True)])
+async def test_a_new_image_needs_only_the_policies_that_can_read_it(
+    shop: Shop, work: Work, dry_runs: list[object], *, rule: object, counts: bool
+) -> None:
+    shop.propose(*write_new_image(rule))
 
     assert (await shop.plan_on_laptop()).changes
+
+    assert bool(dry_runs) == counts
+    assert (("bundle", False) in work.builds) == counts
+
+
+@pytest.mark.parametrize(
+    ("rule", "patches", "counts"),
+    [
+        (FOR_CRDS, "", False),
+        (FOR_CRDS, WIDEN, True),
+        ({"apiGroups": [""]}, "", True),
+        ({"apiGroups": ["*"]}, "", True),
+        ({"apiGroups": ["zoo.test", None]}, "", True),  # the API server reads the core group
+        ("${EXTRA_RULE}", "", True),
+    ],
+)
+async def test_a_policy_counts_unless_it_evidently_cannot_read_an_image(
+    planner: Planner,
+    work: Work,
+    dry_runs: list[object],
+    *,
+    rule: object,
+    patches: str,
+    counts: bool,
+) -> None:
+    await plan_with_validation(planner, *write_new_image(rule, patches))
 
     assert bool(dry_runs) == counts
     assert (("bundle", False) in work.builds) == counts
