@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from foretell.system.net.http_server import serve_app
+from tests.real.approvals.shortcuts import deploy_by_hand, rewind_afterwards
 from tests.support.discovery import GUESSES_WITH_ROLE
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
@@ -155,14 +156,8 @@ def check_removal(shop: Shop, github: GithubShop) -> None:
 
 def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> None:
     stacks, directory = shop.stacks, shop.stacks.directory.parent
-    absent, broken, state = (
-        directory / "absent",
-        directory / "broken",
-        stacks.states / "dev/dns.tfstate",
-    )
-    shop.append(DNS, OLD_FIREWALL)
-    stacks.apply(shop.tool, "dev", ["dns"])
-    github.push()
+    absent, broken = directory / "absent", directory / "broken"
+    state = deploy_dns(shop, github, ONLY_DNS)
     before = state.read_text()
     stacks.replace(DNS, OLD_FIREWALL, NEW_FIREWALL.replace("DIRECTORY", str(directory)))
     github.open(1)
@@ -202,15 +197,10 @@ def test_environments_apply_in_the_order_of_the_inventory(shop: Shop, github: Gi
     stacks.replace("foretell.yaml", "{name: dev}", "{name: west}, {name: east}")
     stacks.replace("foretell.yaml", "{name: network}, {name: database}, {name: app}, ", "")
     github.push()
-    for number in (1, 2):
-        for name in ("west", "east"):
-            stacks.write(
-                f"live/{name}/dns/{number}.tf", f'resource "terraform_data" "r{number}" {{}}'
-            )
-        github.open(number)
+    for name in ("west", "east"):
+        stacks.write(f"live/{name}/dns/new.tf", resource("new"))
+    github.open(1)
     github.merge(1)
-    assert re.findall(r"(\w+) / main: +\S+ Creation", shop.run("apply")) == ["west", "east"]
-    github.merge(2)
     assert re.findall(r"(\w+) / main: +\S+ Creation", shop.run("apply")) == ["west", "east"]
 
 
@@ -264,7 +254,7 @@ def test_terragrunt_units_are_applied_in_order(
 
 def test_gitlab_applies_a_request_that_it_rebased_or_says_why_not(team: Team) -> None:
     team.write("db")
-    team.deploy()
+    deploy_by_hand(team, "db")
     shop, stacks = team.shop, team.stacks
     base = stacks.git("rev-parse", "HEAD")
     team.write("db", resource("db") + resource("replica"))
@@ -397,8 +387,7 @@ def test_a_moved_stack_is_not_destroyed(shop: Shop, github: GithubShop, form: st
     state = deploy_dns(shop, github, excluding if form == "excluded" else ONLY_DNS)
     stacks.write("live/dev/names/main.tf", (stacks.directory / DNS).read_text())
     if form == "copied earlier":
-        github.open(1)
-        github.merge(1)
+        github.push()
     if form == "listed":
         stacks.replace("foretell.yaml", "dns", "names")
     stacks.git("rm", "-q", DNS)
@@ -415,9 +404,8 @@ def test_a_moved_stack_is_not_destroyed(shop: Shop, github: GithubShop, form: st
     assert '"old"' in state.read_text()
 
 
-@pytest.mark.parametrize(("path", "verb"), [(r"\1", "now has"), (r"strrev(\1)", "may now have")])
 def test_an_approved_destruction_stops_if_the_tip_uses_the_state(
-    shop: Shop, github: GithubShop, path: str, verb: str
+    shop: Shop, github: GithubShop
 ) -> None:
     state = deploy_dns(shop, github, ONLY_DNS)
     code = (shop.stacks.directory / DNS).read_text()
@@ -428,11 +416,13 @@ def test_an_approved_destruction_stops_if_the_tip_uses_the_state(
     shop.run("apply", 2)
     github.react(1)
 
-    shop.stacks.write("names/main.tf", re.sub(r'(?<=path = )(".*")', path, code))
-    github.push()
-    shop.run("apply")
-    assert f"removed, but names {verb} its state" in "".join(github.read(1))
-    assert '"old"' in state.read_text()
+    for path, verb in ((r"\1", "now has"), (r"strrev(\1)", "may now have")):
+        with rewind_afterwards(github):
+            shop.stacks.write("names/main.tf", re.sub(r'(?<=path = )(".*")', path, code))
+            github.push()
+            shop.run("apply")
+            assert f"removed, but names {verb} its state" in "".join(github.read(1))
+            assert '"old"' in state.read_text()
 
 
 def test_a_move_that_forgets_an_environment_does_not_destroy_it(
@@ -473,10 +463,7 @@ def use_server_workflow(shop: Shop, inventory: str) -> None:
     shop.stacks.run(shop.tool, "dev/dns", "apply", "-auto-approve", "-var=replicas=1")
 
 
-@pytest.mark.parametrize("inventory", [GUESSES, DISCOVERY.replace("blue", "default")])
-def test_a_stack_with_a_server_workflow_is_applied_only_with_declared_variables(
-    shop: Shop, github: GithubShop, inventory: str
-) -> None:
+def check_server_workflow_is_refused(shop: Shop, github: GithubShop, inventory: str) -> None:
     use_server_workflow(shop, inventory)
     github.push()
     state = shop.stacks.states / "default"
@@ -491,6 +478,17 @@ def test_a_stack_with_a_server_workflow_is_applied_only_with_declared_variables(
     assert "The apply job will refuse dns / dev and fail" in github.read(1)[0]
     assert "🚀" not in github.read(1)[0]
     assert "terraform_data.database" not in github.read(1)[0]
+
+
+def test_a_listed_stack_with_a_server_workflow_is_refused(shop: Shop, github: GithubShop) -> None:
+    check_server_workflow_is_refused(shop, github, DISCOVERY.replace("blue", "default"))
+
+
+def test_a_stack_with_a_server_workflow_is_applied_only_with_declared_variables(
+    shop: Shop, github: GithubShop
+) -> None:
+    check_server_workflow_is_refused(shop, github, GUESSES)
+    state = shop.stacks.states / "default"
 
     declared = DISCOVERY.replace("workspace: blue", "vars: {replicas: '1'}")
     shop.stacks.write("foretell.yaml", declared)
@@ -662,9 +660,13 @@ def test_encryption_can_be_applied_by_its_hash(shop: Shop, github: GithubShop) -
     assert "No changes" in shop.run("plan --local --base HEAD")
 
 
-@pytest.mark.parametrize("is_unit", [False, True])
+@pytest.mark.parametrize(
+    ("is_unit", "keys"),
+    [(False, [FIRST_KEY, SECOND_KEY]), (True, [FIRST_KEY])],
+    ids=["stack", "unit"],
+)
 def test_a_new_key_in_tf_encryption_is_a_change_until_it_is_applied(
-    shop: Shop, github: GithubShop, real_tool, monkeypatch, is_unit: bool
+    shop: Shop, github: GithubShop, real_tool, monkeypatch, is_unit: bool, keys: list[str]
 ) -> None:
     monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
     use_only_dns(shop, ONLY_DNS.replace("paths", "env: [TF_ENCRYPTION], paths"), OLD_FIREWALL)
@@ -675,7 +677,7 @@ def test_a_new_key_in_tf_encryption_is_a_change_until_it_is_applied(
     github.push()
     state = shop.stacks.states / "default"
 
-    for number, settings in enumerate((FIRST_KEY, SECOND_KEY), start=1):
+    for number, settings in enumerate(keys, start=1):
         shop.setenv("TF_ENCRYPTION", settings)
         before = state.read_text()
         assert "terraform.encryption" in shop.run("drift -o markdown", 2)

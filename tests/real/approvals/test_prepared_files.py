@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.real.approvals.shortcuts import deploy_by_hand
 from tests.support.terraform.team import Team, backend, resource
 
 LIST = """\
@@ -43,7 +44,7 @@ def generated(team: Team) -> Team:
     for name in ("db", "dns"):
         team.stacks.write(f"live/dev/{name}/main.tf", resource(name))
     generate_backends(team)
-    team.deploy()
+    deploy_by_hand(team, "db", "dns")
     return team
 
 
@@ -54,21 +55,9 @@ def encrypted(team: Team, real_tool) -> Team:
     team.stacks.write("foretell.yaml", LIST % ("/vars/dev.tfvars", DECRYPTED))
     team.stacks.write("vars/dev.tfvars", 'seat = "canary window"\n')
     team.write("db", USES_VARIABLE)
-    team.deploy()
+    team.github.push()
     assert b"canary" not in subprocess.check_output(["git", "cat-file", "-p", ":vars/dev.tfvars"])
     return team
-
-
-def test_a_review_applies_a_stack_with_a_generated_backend(generated: Team) -> None:
-    assert generated.list_resources("db") == ["db"]
-    generated.stacks.write("live/dev/db/main.tf", resource("replica"))
-
-    comment = generated.merge()
-    generated.shop.run("apply")
-
-    assert "dns" not in comment
-    assert "🚀" not in generated.read_report()
-    assert generated.list_resources("db") == ["replica"]
 
 
 def test_a_misspelled_source_makes_its_stack_unknown(team: Team) -> None:
@@ -111,7 +100,7 @@ def misspelled(team: Team) -> Team:
     team.stacks.write("live/dev/db/size.auto.tfvars", "size = 1\n")
     team.write("db", 'variable "size" {}\noutput "size" { value = var.size }\n')
     team.write("app", READS_SIZE % (team.states / "db"))
-    team.deploy()
+    deploy_by_hand(team, "db", "app")
 
     team.stacks.write("tools/sizes.py", "print(2)\n")
     team.stacks.write("live/dev/db/size.auto.tfvars", "size = 2\n")
@@ -182,8 +171,8 @@ def test_an_approval_covers_the_content_but_not_the_credentials_of_a_backend(
 ) -> None:
     file = Path("live/dev/db/backend.tf")
     original = file.read_text()
-    generated.shop.append("live/dev/db/main.tf", resource("cache"))
-    generated.merge()
+    generated.stacks.write("live/dev/db/main.tf", resource("replica"))
+    assert "dns" not in generated.merge()
 
     file.write_text(original + 'locals { role = "admin" }\n')
     generated.shop.run("apply", None)
@@ -193,7 +182,8 @@ def test_an_approval_covers_the_content_but_not_the_credentials_of_a_backend(
         original.replace("{ path", "{\n# the token of the apply job\npath")[:-5] + "\n}\n}\n"
     )
     generated.shop.run("apply")
-    assert generated.list_resources("db") == ["cache", "db"]
+    assert "🚀" not in generated.read_report()
+    assert generated.list_resources("db") == ["replica"]
 
 
 def test_an_apply_by_hash_gets_the_prepared_files(generated: Team) -> None:
@@ -237,7 +227,7 @@ def test_a_file_that_was_prepared_for_another_commit_is_refused(generated: Team)
 def test_only_the_target_branch_lists_prepared_files(team: Team) -> None:
     team.write("db", 'output "token" { value = try(file("token.txt"), "none") }\n')
     team.stacks.write(".gitignore", "token.txt\n")
-    team.deploy()
+    team.github.push()
     team.stacks.write("live/dev/db/token.txt", "canary")
     edited = LIST % ("", '"live/dev/db/token.txt": []') + "  exclude: [docs]\n"
     team.stacks.write("foretell.yaml", edited)
@@ -262,6 +252,8 @@ def test_an_ignored_variables_file_names_the_option(team: Team) -> None:
 
 
 def test_a_review_applies_a_decrypted_value_without_showing_it(encrypted: Team) -> None:
+    for arguments in (["init"], ["apply", "-auto-approve", "-var-file=../../../vars/dev.tfvars"]):
+        encrypted.stacks.run(encrypted.shop.tool, "dev/db", *arguments)
     encrypted.stacks.write("vars/dev.tfvars", 'seat = "canary aisle"\n')
 
     comment = encrypted.merge()

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.real.approvals.shortcuts import deploy_by_hand
 from tests.support.terraform.team import Team, resource
 
 _PEOPLE = "../../../people"
@@ -16,10 +17,12 @@ def write_script(team: Team, path: str, script: str) -> None:
 
 
 def test_a_count_is_applied_only_as_it_was_reviewed(team: Team) -> None:
+    team.write("app", resource("app", 'input = "1"'))
+    deploy_by_hand(team, "app")
     team.stacks.write("people/ann.txt", "admin\n")
     team.write_unit("app", _NOTE, _COUNT)
     write_script(team, "live/dev/app/count.sh", f"ls {_PEOPLE} | wc -l")
-    team.deploy()
+    team.github.push()
 
     team.shop.append(_UNIT, "# a comment\n")
     assert "No changes" in team.merge()

@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from tests.real.approvals.shortcuts import deploy_by_hand, rewind_afterwards
 from tests.support.forges.ci_jobs import stack_pull, write_event
 from tests.support.terraform.shop import MERGE_METHODS
 from tests.support.terraform.team import LIST, Team, resource
@@ -20,9 +21,16 @@ class Stack:
         self.numbers: list[int] = []
         for name in ("db", "web"):
             team.write(name)
-        team.deploy()
+        deploy_by_hand(team, "db", "web")
 
-    def add(self, author: str = "octocat", reviewer: str | None = "kim", code: int = 0) -> str:
+    def add(
+        self,
+        author: str = "octocat",
+        reviewer: str | None = "kim",
+        code: int = 0,
+        *,
+        is_planned: bool = True,
+    ) -> str:
         """Put the work tree on top, plan and review it, and return its comment."""
         github, git = self.team.github, self.team.stacks.git
         number = 11 + len(self.numbers)
@@ -36,7 +44,8 @@ class Stack:
         pull.commits = pull.commits[-2:]
         write_event(github.event, pull.sha, number=number)
         stack_pull(pull, below, len(self.numbers), github.event)
-        self.team.shop.run("plan --local --comment", code)
+        if is_planned:
+            self.team.shop.run("plan --local --comment", code)
         pull.reviews = [(*review[:3], github.fake.clock.now() + LATER) for review in pull.reviews]
         return "".join(github.read(number))
 
@@ -65,8 +74,7 @@ def stack(team: Team) -> Stack:
     return Stack(team)
 
 
-@pytest.mark.parametrize("method", MERGE_METHODS)
-def test_each_reviewed_pull_request_is_applied(stack: Stack, team: Team, method: str) -> None:
+def test_each_reviewed_pull_request_is_applied(stack: Stack, team: Team) -> None:
     team.write("db", resource("db") + resource("replica"))
     team.write("web", resource("web") + resource("cache"))
     stack.add()
@@ -81,10 +89,13 @@ def test_each_reviewed_pull_request_is_applied(stack: Stack, team: Team, method:
     team.merge()
     team.shop.run("apply")
 
-    stack.merge(method)
-    team.shop.run("apply")
-    assert team.list_resources("db") == ["db", "replica"]
-    assert team.list_resources("web") == ["cache", "meanwhile", "queue", "web"]
+    for method in MERGE_METHODS:
+        assert team.list_resources("db") == ["db"]
+        with rewind_afterwards(team.github):
+            stack.merge(method)
+            team.shop.run("apply")
+            assert team.list_resources("db") == ["db", "replica"], method
+            assert team.list_resources("web") == ["cache", "meanwhile", "queue", "web"], method
 
 
 @pytest.mark.parametrize(("method", "upper"), [("--no-ff", "db"), ("--squash", "web")])
@@ -149,7 +160,7 @@ def test_a_separate_job_saves_the_plans_for_both_bases(
     team.shop.append("foretell.yaml", f"policies: [{json.dumps({'name': 'a', 'rules': [rule]})}]")
     team.github.push()
     team.write("db", resource("db") + resource("replica"))
-    stack.add()
+    stack.add(is_planned=False)
     team.write("web", resource("web") + resource("queue"))
     stack.add()
 
