@@ -79,7 +79,7 @@ RESTRICTIONS = {
 
 
 def make_mutation(
-    field: str, excluded: str = "kube-system", **resources: list[str]
+    field: str, name: str = "defaults", excluded: str = "kube-system", **resources: list[str]
 ) -> dict[str, str]:
     rule = {
         "name": "defaults",
@@ -87,8 +87,15 @@ def make_mutation(
         "exclude": {"any": [{"resources": {"namespaces": [excluded]}}]},
         "mutate": {"patchStrategicMerge": {"spec": {"containers": [{"(name)": "*", field: {}}]}}},
     }
-    policy = write("kyverno.io/v1", "ClusterPolicy", {"name": "defaults"}, spec={"rules": [rule]})
-    return {"policies/defaults.yaml": policy}
+    policy = write("kyverno.io/v1", "ClusterPolicy", {"name": name}, spec={"rules": [rule]})
+    return {f"policies/{name}.yaml": policy}
+
+
+IRRELEVANT_MUTATIONS = (
+    make_mutation("resources", "another-field")
+    | make_mutation("securityContext", "another-namespace", namespaces=["other"])
+    | make_mutation("securityContext", "excluded", excluded="shop")
+)
 
 
 @pytest.mark.parametrize(
@@ -96,11 +103,9 @@ def make_mutation(
     [
         ("securityContext", make_mutation("securityContext"), "note"),
         ("resources", make_mutation("resources", namespaces=["sh*"]), "note"),
-        ("securityContext", make_mutation("resources"), "fails"),
-        ("securityContext", make_mutation("securityContext", namespaces=["other"]), "fails"),
-        ("securityContext", make_mutation("securityContext", excluded="shop"), "fails"),
+        ("securityContext", IRRELEVANT_MUTATIONS, "fails"),
     ],
-    ids=["Pod Security", "quota", "another field", "another namespace", "excluded"],
+    ids=["Pod Security", "quota", "irrelevant"],
 )
 async def test_a_mutating_policy_may_repair_a_new_workload(
     shop: Shop, demanded: str, mutation: dict[str, str], severity: str
@@ -130,23 +135,21 @@ async def test_an_image_update_of_repaired_pods_stays_routine(shop: Shop) -> Non
     assert result.risk == "routine"
 
 
-@pytest.mark.parametrize(
-    ("secret_type", "key"),
-    [
-        ("dockerconfigjson", ".dockerconfigjson"),
-        ("dockercfg", ".dockercfg"),
-        ("ssh-auth", "ssh-privatekey"),
-    ],
-)
-async def test_the_stand_in_for_an_ignored_file_isnt_refused(
-    shop: Shop, secret_type: str, key: str
-) -> None:
+async def test_the_stand_in_for_an_ignored_file_isnt_refused(shop: Shop) -> None:
+    keys = {
+        "dockerconfigjson": ".dockerconfigjson",
+        "dockercfg": ".dockercfg",
+        "ssh-auth": "ssh-privatekey",
+    }
+    generators = [
+        {"name": name, "type": f"kubernetes.io/{name}", "files": [f"{key}=login-{index}"]}
+        for index, (name, key) in enumerate(keys.items())
+    ]
     path = "web/kustomization.yaml"
-    files = {WEB_FILE: WEB, "web/.gitignore": "login", path: "resources: [web.yaml]\n"}
-    generator = {"name": "login", "type": f"kubernetes.io/{secret_type}", "files": [f"{key}=login"]}
-    edit = f"{files[path]}namespace: shop\nsecretGenerator: [{json.dumps(generator)}]"
+    files = {WEB_FILE: WEB, "web/.gitignore": "login-*", path: "resources: [web.yaml]\n"}
+    edit = f"{files[path]}namespace: shop\nsecretGenerator: {json.dumps(generators)}"
 
     result = await plan(shop, files, {path: edit})
 
-    assert result.changes
+    assert [change["kind"] for change in result.changes] == ["Secret"] * len(keys)
     assert "refused" not in {finding["check"] for finding in result.findings}

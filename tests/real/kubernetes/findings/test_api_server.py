@@ -1,4 +1,4 @@
-"""Compare the tags of changes with what a real API server does."""
+"""Compare the tags of changes, and the assumed defaults, with what a real API server does."""
 
 import json
 from typing import Any
@@ -6,8 +6,13 @@ from uuid import uuid4
 
 import pytest
 
+from foretell.kubernetes.deployers.object_rules import keeps_external_resource
 from foretell.kubernetes.diff import compare
+from foretell.kubernetes.findings.policies.defaults import add_defaults
+from foretell.text.nested import MISSING, find_differences, get_at
 from tests.support.kubernetes.api_server import Kubernetes
+from tests.support.kubernetes.findings import make
+from tests.support.kubernetes.policies import web
 
 POD = {"restartPolicy": "Always", "containers": [{"name": "c", "image": "i:1"}]}
 JOB_POD = POD | {"restartPolicy": "Never"}
@@ -125,3 +130,64 @@ def test_spelling_out_a_default_needs_no_recreation(
     current, proposed = map(json.dumps, sides)
     (change,) = compare(current, proposed).changes
     assert change.tags == ()
+
+
+CONTAINER = {"livenessProbe": {"httpGet": {"port": 80}}, "resources": {"limits": {"cpu": 1}}}
+ZERO_VALUES = {"nodeSelector": {}, "nodeName": "", "hostPID": False, "imagePullSecrets": []}
+SPEC = web(
+    "latest", pod=ZERO_VALUES, container=CONTAINER, selector={"matchLabels": {"app": "web"}}
+)["spec"]
+JOB = {"template": web(pod={"restartPolicy": "Never"})["spec"]["template"]}
+DEFAULTED = {
+    "apps/v1/Deployment": SPEC,
+    "apps/v1/StatefulSet": SPEC,
+    "apps/v1/DaemonSet": SPEC,
+    "batch/v1/Job": JOB,
+    "batch/v1/CronJob": {"schedule": "@daily", "jobTemplate": {"spec": JOB}},
+    "v1/Pod": SPEC["template"]["spec"] | {"serviceAccount": "defaults"},
+    "v1/Service": {"ports": [{"port": 80}], "externalIPs": [], "type": ""},
+    "v1/PersistentVolumeClaim": {
+        "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": "1"}},
+    },
+    "autoscaling/v2/HorizontalPodAutoscaler": {
+        "maxReplicas": 2,
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
+    },
+}
+
+
+@pytest.mark.parametrize("type_", DEFAULTED)
+def test_a_real_api_server_sets_the_same_defaults(kubernetes: Kubernetes, type_: str) -> None:
+    account = make("v1/ServiceAccount", "defaults")
+    kubernetes.http.post("/api/v1/namespaces/default/serviceaccounts", json=account)
+    manifest = make(type_, "defaults", spec=DEFAULTED[type_])
+    prefix = "/api/v1" if type_.startswith("v1") else f"/apis/{manifest['apiVersion']}"
+    url = f"{prefix}/namespaces/default/{manifest['kind'].lower()}s?dryRun=All"
+
+    real = kubernetes.http.post(url, json=manifest).raise_for_status().json()
+    ours = add_defaults(manifest)
+
+    assert ours != manifest
+    assert [
+        path for path in find_differences(ours, real) if get_at(ours, path) is not MISSING
+    ] == []
+
+
+def test_the_default_reclaim_policy_is_that_of_the_api_server(kubernetes: Kubernetes) -> None:
+    spec = {
+        "capacity": {"storage": "1Gi"},
+        "accessModes": ["ReadWriteOnce"],
+        "hostPath": {"path": "/a"},
+    }
+    volume = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {"name": "a"},
+        "spec": spec,
+    }
+
+    stored = kubernetes.http.post("/api/v1/persistentvolumes?dryRun=All", json=volume).json()
+
+    assert stored["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+    assert keeps_external_resource(volume)

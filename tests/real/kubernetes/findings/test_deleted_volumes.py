@@ -2,9 +2,7 @@
 
 import pytest
 
-from foretell.kubernetes.deployers.object_rules import keeps_external_resource
 from tests.support.everyday.plans import Shop
-from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.kubernetes.gitops import manifest
 
 FLAGS = {"k8s/flags.yaml": manifest("ConfigMap", "flags")}
@@ -14,37 +12,18 @@ CLAIM = manifest(
 )
 
 
-@pytest.mark.parametrize(
-    ("policy", "impact"), [("Retain", "deletion"), (None, "deletion"), ("Delete", "data-loss")]
-)
-async def test_a_retained_volume_keeps_its_data(
-    shop: Shop, policy: str | None, impact: str
-) -> None:
-    volume = manifest("PersistentVolume", "disk", spec={"persistentVolumeReclaimPolicy": policy})
-    files = {"k8s/disk.yaml": volume, **FLAGS}
+async def test_a_retained_volume_keeps_its_data(shop: Shop) -> None:
+    policies = {"retained": "Retain", "default": None, "deleted": "Delete"}
+    volumes = "".join(
+        manifest("PersistentVolume", name, spec={"persistentVolumeReclaimPolicy": policy})
+        for name, policy in policies.items()
+    )
+    files = {"k8s/disks.yaml": volumes, **FLAGS}
 
-    result = await shop.plan(files, {"k8s/disk.yaml": None}, "--no-validate")
+    result = await shop.plan(files, {"k8s/disks.yaml": None}, "--no-validate")
 
-    assert [change["impact"] for change in result.changes] == [impact]
-
-
-def test_the_default_policy_is_that_of_the_api_server(kubernetes: Kubernetes) -> None:
-    spec = {
-        "capacity": {"storage": "1Gi"},
-        "accessModes": ["ReadWriteOnce"],
-        "hostPath": {"path": "/a"},
-    }
-    volume = {
-        "apiVersion": "v1",
-        "kind": "PersistentVolume",
-        "metadata": {"name": "a"},
-        "spec": spec,
-    }
-
-    stored = kubernetes.http.post("/api/v1/persistentvolumes?dryRun=All", json=volume).json()
-
-    assert stored["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
-    assert keeps_external_resource(volume)
+    impacts = {change["name"]: change["impact"] for change in result.changes}
+    assert impacts == {"retained": "deletion", "default": "deletion", "deleted": "data-loss"}
 
 
 @pytest.mark.parametrize("policy", [None, "Delete"])

@@ -24,6 +24,8 @@ def protect(
     operation: str = "DELETE",
     action: str = "Deny",
     parameter: str | None = None,
+    *,
+    name: str = "keep",
 ) -> dict[str, str]:
     version = "admissionregistration.k8s.io/v1"
     kind = "ValidatingAdmissionPolicy"
@@ -33,7 +35,7 @@ def protect(
         "validations": [{"expression": expression, "message": "it is protected"}],
     }
     binding = {
-        "policyName": "keep",
+        "policyName": name,
         "validationActions": [action],
         "matchResources": {"namespaceSelector": {"matchLabels": {"stage": "prod"}}},
     }
@@ -42,8 +44,8 @@ def protect(
         reference = {"name": parameter, "namespace": parameter, "parameterNotFoundAction": "Allow"}
         binding["paramRef"] = reference
     return {
-        "policies/keep.yaml": write(version, kind, {"name": "keep"}, spec=policy),
-        "bindings/keep.yaml": write(version, f"{kind}Binding", {"name": "keep"}, spec=binding),
+        f"policies/{name}.yaml": write(version, kind, {"name": name}, spec=policy),
+        f"bindings/{name}.yaml": write(version, f"{kind}Binding", {"name": name}, spec=binding),
     }
 
 
@@ -96,22 +98,17 @@ def list_verdicts(result: Run) -> list[tuple[str, str]]:
     ]
 
 
-DENIED: Cases = {
-    "pruned": (protect(), REMOVAL),
-    "parameter": (protect(parameter="locks"), REMOVAL),
-    "with its Namespace": (protect(), {NAMESPACE_FILE: None}),
-    "Namespace": (protect("namespaces"), {NAMESPACE_FILE: None}),
-    "generated": (protect("configmaps") | generate("1"), generate("2")),
-    "no CRD": (protect("*", operation="*") | {WEB_FILE: write("a.io/v1", "Pet", NAME)}, REMOVAL),
-}
+async def test_a_namespace_and_its_objects_are_both_protected(shop: Shop) -> None:
+    policies = protect() | protect("namespaces", name="stay")
 
+    result = await plan(shop, policies, {NAMESPACE_FILE: None})
 
-@pytest.mark.parametrize("case", DENIED)
-async def test_a_denied_deletion_blocks(shop: Shop, case: str) -> None:
-    result = await plan(shop, *DENIED[case])
-
-    assert (list_verdicts(result), result.code) == ([("refused", "fails")], 3)
-    assert "can't be deleted: ValidatingAdmissionPolicy 'keep'" in result.text
+    assert (list_verdicts(result), result.code) == ([("refused", "fails")] * 2, 3)
+    messages = {
+        item["kind"]: item["message"] for item in result.findings if item["check"] == "refused"
+    }
+    assert "can't be deleted: ValidatingAdmissionPolicy 'keep'" in messages["Deployment"]
+    assert "can't be deleted: ValidatingAdmissionPolicy 'stay'" in messages["Namespace"]
 
 
 async def test_a_relaxed_policy_allows_the_deletion(shop: Shop) -> None:
@@ -137,11 +134,29 @@ async def test_a_deletion_that_cannot_be_tried_is_not_checked(shop: Shop) -> Non
     assert list_verdicts(await plan(shop, files, REMOVAL)) == [("not-checked", "note")]
 
 
+DENIED: Cases = {
+    "pruned": (protect(), REMOVAL),
+    "generated": (protect("configmaps") | generate("1"), generate("2")),
+    "no CRD": (protect("*", operation="*") | {WEB_FILE: write("a.io/v1", "Pet", NAME)}, REMOVAL),
+    "parameter": (protect(parameter="locks"), REMOVAL),  # last, because it stops the server
+}
+
+
+@pytest.mark.parametrize("case", DENIED)
+async def test_a_denied_deletion_blocks(shop: Shop, case: str) -> None:
+    result = await plan(shop, *DENIED[case])
+
+    assert (list_verdicts(result), result.code) == ([("refused", "fails")], 3)
+    assert "can't be deleted: ValidatingAdmissionPolicy 'keep'" in result.text
+
+
+IRRELEVANT = (
+    protect("services", name="another-kind")
+    | protect(operation="UPDATE", name="another-operation")
+    | protect(action="Warn", name="only-a-warning")
+)
 UNPROTECTED: Cases = {
-    "no policy": ({}, REMOVAL),
-    "another kind": (protect("services"), REMOVAL),
-    "another operation": (protect(operation="UPDATE"), REMOVAL),
-    "only a warning": (protect(action="Warn"), REMOVAL),
+    "irrelevant policies": (IRRELEVANT, REMOVAL),
     "removed policy": (protect(), REMOVAL | {"policies/keep.yaml": None}),
     "not pruned": (protect(), REMOVAL),
 }

@@ -3,7 +3,7 @@
 import json
 import os
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +12,6 @@ import pytest
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.collect import _evaluate_policies
 from foretell.kubernetes.findings.policies import rules
-from foretell.kubernetes.findings.policies.defaults import add_defaults
 from foretell.kubernetes.findings.policies.evaluation import PolicyEvaluation
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
@@ -21,10 +20,9 @@ from foretell.model.finding import Check
 from foretell.system.api_server import ApiServers
 from foretell.system.isolation import landlock, process
 from foretell.system.isolation.sandbox import ThreadIsolation
+from foretell.system.memory_cache import ContentCache
 from foretell.system.settings import Settings
 from foretell.system.toolchain import Toolchain
-from foretell.text.nested import MISSING, find_differences, get_at
-from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.kubernetes.findings import compare_application, make
 from tests.support.kubernetes.policies import (
     IN_SHOP,
@@ -42,6 +40,7 @@ from tests.support.kubernetes.policies import (
 )
 
 Objects = Sequence[KubeObject]
+Cases = Mapping[str, tuple[Objects, list[str]]]
 CHECKS = (Check.REFUSED, Check.POLICY_NOT_EVALUATED, Check.NOT_CHECKED)
 REFUSED = "fails Deployment/web violates ClusterPolicy/tags: Bad tag"
 NO_AUTOGEN = {"annotations": {"pod-policies.kyverno.io/autogen-controllers": "none"}}
@@ -50,6 +49,8 @@ NOT_EXEMPT = {"matchExpressions": [{"key": "exempt", "operator": "DoesNotExist"}
 API_CALL = [{"name": "teams", "apiCall": {"urlPath": "/api/v1/namespaces"}}]
 FOR_ADMINS = {"any": [{"resources": {"kinds": ["*"]}, "clusterRoles": ["cluster-admin"]}]}
 WIDGET = make("example.com/v1/Widget", "blue", IN_SHOP)
+REPORTS = ContentCache()
+"""Many tests write equal batches, which share one run of the CLI."""
 
 
 @pytest.fixture(autouse=True)
@@ -62,14 +63,37 @@ async def evaluate(before: Objects, after: Objects) -> list[str]:
     cluster = ClusterInput([compare_application(before, after)])
     batches = PolicyEvaluation(Transition(cluster)).write_batches()
     servers = ApiServers(Toolchain(Settings(download_tools=False)))
+    servers.results = REPORTS
     run = await _evaluate_policies(cluster, batches, ThreadIsolation(), servers)
     findings = run_checks(cluster, kyverno=run).get("", ())
     return [f"{item.severity} {item.message}" for item in findings if item.check in CHECKS]
 
 
 async def expect(before: Objects, after: Objects, *expected: str) -> None:
+    assert_findings(await evaluate(before, after), expected)
+
+
+async def expect_of_each(cases: Cases, before: Objects, after: Objects) -> None:
+    """Evaluate all cases in one cluster. The policy of each gets the name of its case."""
+    cluster = [rename(item, name) for name, (objects, _) in cases.items() for item in objects]
+
+    findings = await evaluate([*cluster, *before], [*cluster, *after])
+
+    for name, (_, expected) in cases.items():
+        own = (finding for finding in findings if f"Policy/{name}" in finding)
+        assert_findings([finding.replace(f"/{name}", "/tags") for finding in own], expected)
+    assert len(findings) == sum(len(expected) for _, expected in cases.values()), findings
+
+
+def rename(item: KubeObject, name: str) -> KubeObject:
+    """Return an object with this name, which also replaces its references to the policy `tags`."""
+    copy: KubeObject = json.loads(json.dumps(item).replace('"tags"', f'"{name}"'))
+    copy["metadata"]["name"] = name
+    return copy
+
+
+def assert_findings(findings: Sequence[str], expected: Sequence[str]) -> None:
     """Each expected text is a severity, and a part of the message."""
-    findings = await evaluate(before, after)
     assert len(findings) == len(expected), findings
     for finding, text in zip(findings, expected, strict=True):
         severity, _, part = text.partition(" ")
@@ -107,30 +131,20 @@ CEL_EXCEPTION = make(
         "matchConditions": [{"name": "web", "expression": "object.metadata.namespace == 'shop'"}],
     },
 )
-UPDATES: dict[str, tuple[Objects, list[str]]] = {
+UPDATES: Cases = {
     "audited": ([policy(validationFailureAction="Audit")], []),
     "audited CEL": ([cel_policy(validationActions=["Audit"])], []),
-    "after an audited rule": ([policy(AUDITED, rule())], [REFUSED]),
     "only in the background": ([policy(admission=False)], []),
     "not scored": (
         [policy(metadata={"annotations": {"policies.kyverno.io/scored": "false"}})],
         [REFUSED],
     ),
-    "enforced here": ([override("Audit", "Enforce", namespaces=["sh*"])], [REFUSED]),
     "audited here": ([override("Enforce", "Audit", namespaces=["shop"])], []),
     "created pods": ([policy(rule(match=select(operations=["CREATE"])))], ["fails the pods of"]),
-    "local Policy": ([policy(metadata=IN_SHOP) | {"kind": "Policy"}], ["fails Policy/tags"]),
     "another namespace's Policy": ([policy() | {"kind": "Policy"}], []),
     "not labeled": ([policy(rule(match=IN_PRODUCTION)), shop_namespace()], []),
     "maybe labeled": ([policy(rule(match=IN_PRODUCTION))], ["note labels of"]),
-    "maybe exempt": (
-        [policy(rule(match=select(namespaceSelector=NOT_EXEMPT)))],
-        ["note Bad tag. The labels of its namespace are unknown"],
-    ),
     "CEL exception": ([cel_policy(), CEL_EXCEPTION], []),
-    "another's exception": ([policy(), exception(select(names=["api*"]))], [REFUSED]),
-    "exception without pods": ([policy(), exception(select("Deployment"))], ["note may exempt it"]),
-    "exception for a user": ([policy(), exception(FOR_ADMINS)], ["note may exempt it"]),
     "exceptions off": (
         [policy(), exception(), controller("--enablePolicyException=false")],
         [REFUSED],
@@ -161,18 +175,10 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
         ["note `matchConditions` may exempt it"],
     ),
     "v2beta1": ([policy() | {"apiVersion": "kyverno.io/v2beta1"}], [REFUSED]),
-    "sibling without autogen": (
-        [policy(rule(), rule("b", match=select("Service", names=["b"])))],
-        ["fails the pods of"],
-    ),
     "request's name": ([require({"metadata": {"name": "{{ request.name }}"}})], ["note request"]),
     "freeze": (
         [policy(rule(match=select("Deployment", operations=["UPDATE"]), validate={"deny": {}}))],
         ["fails violates"],
-    ),
-    "generating sibling": (
-        [policy(rule(), {"name": "b", "match": select(), "generate": {"kind": "Secret"}})],
-        ["fails the pods of"],
     ),
     "controllers exempt": (
         [
@@ -182,7 +188,6 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
         [],
     ),
     "API call": ([policy(rule(context=API_CALL))], ["note needs data from the cluster"]),
-    "one rule of two": ([policy(rule("a", context=API_CALL), rule())], [REFUSED, "note cluster"]),
     "user": ([policy(rule(exclude=FOR_ADMINS))], ["note needs the requesting user"]),
     "signature": (
         [policy(rule(verifyImages=[{"imageReferences": ["*"]}]))],
@@ -194,11 +199,6 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
         [policy(), policy(name="a", future=1)],
         [REFUSED, "note ClusterPolicy/a may"],
     ),
-    "unknown variable": (
-        [policy(), require({"spec": "{{ what }}"}, name="a")],
-        [REFUSED, "note can't load"],
-    ),
-    "invalid CEL": ([policy(name="a"), cel_policy("all(")], ["fails /a", "note can't load"]),
     "invalid exception": ([policy(), exception({"future": 1})], ["note or a PolicyException"]),
     "Gatekeeper": ([constraint()], ["note K8sDisallowedTags/tags may refuse this change"]),
     "Gatekeeper warns": ([constraint(action="warn")], []),
@@ -211,6 +211,33 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
 async def test_an_update_to_a_forbidden_tag(case: str) -> None:
     cluster, expected = UPDATES[case]
     await expect([*cluster, web()], [*cluster, web("1.0.1")], *expected)
+
+
+async def test_each_policy_has_its_own_verdict_on_a_forbidden_tag() -> None:
+    for_services = rule("b", match=select("Service", names=["b"]))
+    generating = {"name": "b", "match": select(), "generate": {"kind": "Secret"}}
+    cases: Cases = {
+        "after-an-audited-rule": ([policy(AUDITED, rule())], [REFUSED]),
+        "enforced-here": ([override("Audit", "Enforce", namespaces=["sh*"])], [REFUSED]),
+        "local": ([policy(metadata=IN_SHOP) | {"kind": "Policy"}], ["fails Policy/tags"]),
+        "maybe-exempt": (
+            [policy(rule(match=select(namespaceSelector=NOT_EXEMPT)))],
+            ["note Bad tag. The labels of its namespace are unknown"],
+        ),
+        "exception-for-another": ([policy(), exception(select(names=["api*"]))], [REFUSED]),
+        "exception-without-pods": (
+            [policy(), exception(select("Deployment"))],
+            ["note may exempt it"],
+        ),
+        "exception-for-a-user": ([policy(), exception(FOR_ADMINS)], ["note may exempt it"]),
+        "sibling-without-autogen": ([policy(rule(), for_services)], ["fails the pods of"]),
+        "generating-sibling": ([policy(rule(), generating)], ["fails the pods of"]),
+        "one-rule-of-two": (
+            [policy(rule("a", context=API_CALL), rule())],
+            [REFUSED, "note cluster"],
+        ),
+    }
+    await expect_of_each(cases, [web()], [web("1.0.1")])
 
 
 TEAM = {"metadata": {"labels": {"team": "shop"}}}
@@ -255,44 +282,26 @@ CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
         make("rbac.authorization.k8s.io/v1/ClusterRole", "reader"),
         ["note cluster-scoped"],
     ),
-    "Jobs": (
-        [require(TEAM, "Job")],
-        make("batch/v1/CronJob", "web", IN_SHOP, spec={"jobTemplate": {"spec": web()["spec"]}}),
-        ["fails the Jobs of CronJob/web violate"],
-    ),
-    "claims": (
-        [require(TEAM, "PersistentVolumeClaim")],
-        web(volumeClaimTemplates=[{"metadata": {"name": "data"}}]) | {"kind": "StatefulSet"},
-        ["fails the PersistentVolumeClaims of"],
-    ),
     "names of pods": (
         [policy(metadata=NO_AUTOGEN), exception(select(names=["web-*-*"]))],
         web("1.0.1"),
         [],
     ),
-    "token": ([require({"spec": {"X(volumes)": "null"}})], web(), ["fails the pods of"]),
     "own toleration": (
         [require({"spec": {"tolerations": [{"X(tolerationSeconds)": "null"}]}})],
         web(pod={"tolerations": [{"operator": "Exists"}]}),
         [],
     ),
     "variable": ([require(TEAM)], web(labels={"team": "${TEAM}"}), ["note an unresolved value"]),
-    "unrelated variable": ([require(TEAM)], web("${TAG}"), ["fails violates"]),
-    "variable that may violate": ([policy()], web("${TAG}"), ["note reads an unresolved value"]),
-    "owned pods": (
-        [require({"metadata": {"ownerReferences": [{"kind": "?*"}]}}, metadata=NO_AUTOGEN)],
-        web(),
-        [],
+    "unknown variable": (
+        [policy(), require({"spec": "{{ what }}"}, name="a")],
+        web("1.0.1"),
+        [REFUSED, "note can't load"],
     ),
-    "LimitRange": (
-        [require(LIMITS, metadata=NO_AUTOGEN), make("v1/LimitRange", "all", IN_SHOP)],
-        web(),
-        ["note The cluster may set `resources`"],
-    ),
-    "Helm's label": (
-        [require({"metadata": {"labels": {"app.kubernetes.io/managed-by": "?*"}}}, "Deployment")],
-        web(),
-        ["note may set `managed-by`"],
+    "invalid CEL": (
+        [policy(name="a"), cel_policy("all(")],
+        web("1.0.1"),
+        ["fails /a", "note can't load"],
     ),
     "custom resource": (
         [require(TEAM, "Widget"), cel_policy(matchConstraints=constrain("widgets"))],
@@ -306,6 +315,44 @@ CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
 async def test_a_new_object(case: str) -> None:
     cluster, new, expected = CREATIONS[case]
     await expect(cluster, [*cluster, new], *expected)
+
+
+async def test_policies_read_fields_that_the_manifest_lacks() -> None:
+    owned = {"metadata": {"ownerReferences": [{"kind": "?*"}]}}
+    managed = {"metadata": {"labels": {"app.kubernetes.io/managed-by": "?*"}}}
+    cases: Cases = {
+        "token": ([require({"spec": {"X(volumes)": "null"}})], ["fails the pods of"]),
+        "owned-pods": ([require(owned, metadata=NO_AUTOGEN)], []),
+        "limit-range": (
+            [require(LIMITS, metadata=NO_AUTOGEN), make("v1/LimitRange", "all", IN_SHOP)],
+            ["note The cluster may set `resources`"],
+        ),
+        "label-of-helm": ([require(managed, "Deployment")], ["note may set `managed-by`"]),
+    }
+    await expect_of_each(cases, [], [web()])
+
+
+async def test_policies_apply_to_the_jobs_and_claims_of_workloads() -> None:
+    cron_job = make(
+        "batch/v1/CronJob", "web", IN_SHOP, spec={"jobTemplate": {"spec": web()["spec"]}}
+    )
+    database = web(volumeClaimTemplates=[{"metadata": {"name": "data"}}]) | {"kind": "StatefulSet"}
+    cases: Cases = {
+        "jobs": ([require(TEAM, "Job")], ["fails the Jobs of CronJob/web violate"]),
+        "claims": (
+            [require(TEAM, "PersistentVolumeClaim")],
+            ["fails the PersistentVolumeClaims of"],
+        ),
+    }
+    await expect_of_each(cases, [], [cron_job, database])
+
+
+async def test_a_variable_matters_only_to_a_policy_that_reads_it() -> None:
+    cases: Cases = {
+        "unrelated": ([require(TEAM)], ["fails violates"]),
+        "reading": ([policy()], ["note reads an unresolved value"]),
+    }
+    await expect_of_each(cases, [], [web("${TAG}")])
 
 
 async def test_an_old_violation_matters_only_if_the_pods_are_replaced() -> None:
@@ -379,18 +426,27 @@ async def test_a_rule_for_deletions_refuses_only_those() -> None:
     await expect([policy(), web("1.0.1")], [policy()])
 
 
-@pytest.mark.parametrize("function", ["to_string", "base64_encode", "to_upper"])
-async def test_a_message_shows_values_only_if_the_object_has_no_secret(function: str) -> None:
-    message = f"Found {{{{ {function}(request.object.spec.containers[0].env[0].value) }}}}"
-    leaking = policy(rule(validate={"message": message, "deny": {}}))
+async def test_a_message_shows_values_only_if_the_object_has_no_secret() -> None:
+    messages = {
+        name: f"Found {{{{ {function}(request.object.spec.containers[0].env[0].value) }}}}"
+        for name, function in {"a": "to_string", "b": "base64_encode", "c": "to_upper"}.items()
+    }
+    leaking = [
+        policy(rule(validate={"message": message, "deny": {}}), name=name)
+        for name, message in messages.items()
+    ]
 
-    async def evaluate_variable(name: str) -> str:
+    async def evaluate_variable(name: str) -> list[str]:
         workload = web(container={"env": [{"name": name, "value": "kiwi-7391-lantern"}]})
-        (finding,) = await evaluate([leaking], [leaking, workload])
-        return finding
+        findings = await evaluate(leaking, [*leaking, workload])
+        assert len(findings) == len(messages)
+        return sorted(findings)
 
-    assert (await evaluate_variable("PASSWORD")).endswith(f"ClusterPolicy/tags: {message}")
-    assert "{{" not in await evaluate_variable("COLOR")
+    secret, plain = await evaluate_variable("PASSWORD"), await evaluate_variable("COLOR")
+
+    for finding, (name, message) in zip(secret, messages.items(), strict=True):
+        assert finding.endswith(f"ClusterPolicy/{name}: {message}")
+    assert "{{" not in "".join(plain)
 
 
 @pytest.mark.parametrize("uid", ["0", "1"])
@@ -419,52 +475,12 @@ async def test_a_policy_cannot_reach_the_network(
     monkeypatch.setattr(rules, "_EXPRESSION_NEEDS", {})  # as if the call were disguised
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        calling = cel_policy(f"http.Get('http://127.0.0.1:{listener.getsockname()[1]}') != null")
+        # The path keeps the mechanisms from sharing a run.
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}/{mechanism}"
+        calling = cel_policy(f"http.Get('{url}') != null")
         cluster = [policy(), calling]
         await expect(cluster, [*cluster, web("1.0.1")], REFUSED, "note ends in an error")
 
         listener.setblocking(False)
         with pytest.raises(BlockingIOError):
             listener.accept()
-
-
-CONTAINER = {"livenessProbe": {"httpGet": {"port": 80}}, "resources": {"limits": {"cpu": 1}}}
-ZERO_VALUES = {"nodeSelector": {}, "nodeName": "", "hostPID": False, "imagePullSecrets": []}
-SPEC = web(
-    "latest", pod=ZERO_VALUES, container=CONTAINER, selector={"matchLabels": {"app": "web"}}
-)["spec"]
-JOB = {"template": web(pod={"restartPolicy": "Never"})["spec"]["template"]}
-DEFAULTED = {
-    "apps/v1/Deployment": SPEC,
-    "apps/v1/StatefulSet": SPEC,
-    "apps/v1/DaemonSet": SPEC,
-    "batch/v1/Job": JOB,
-    "batch/v1/CronJob": {"schedule": "@daily", "jobTemplate": {"spec": JOB}},
-    "v1/Pod": SPEC["template"]["spec"] | {"serviceAccount": "defaults"},
-    "v1/Service": {"ports": [{"port": 80}], "externalIPs": [], "type": ""},
-    "v1/PersistentVolumeClaim": {
-        "accessModes": ["ReadWriteOnce"],
-        "resources": {"requests": {"storage": "1"}},
-    },
-    "autoscaling/v2/HorizontalPodAutoscaler": {
-        "maxReplicas": 2,
-        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
-    },
-}
-
-
-@pytest.mark.parametrize("type_", DEFAULTED)
-def test_a_real_api_server_sets_the_same_defaults(kubernetes: Kubernetes, type_: str) -> None:
-    account = make("v1/ServiceAccount", "defaults")
-    kubernetes.http.post("/api/v1/namespaces/default/serviceaccounts", json=account)
-    manifest = make(type_, "defaults", spec=DEFAULTED[type_])
-    prefix = "/api/v1" if type_.startswith("v1") else f"/apis/{manifest['apiVersion']}"
-    url = f"{prefix}/namespaces/default/{manifest['kind'].lower()}s?dryRun=All"
-
-    real = kubernetes.http.post(url, json=manifest).raise_for_status().json()
-    ours = add_defaults(manifest)
-
-    assert ours != manifest
-    assert [
-        path for path in find_differences(ours, real) if get_at(ours, path) is not MISSING
-    ] == []

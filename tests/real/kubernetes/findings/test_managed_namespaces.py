@@ -1,4 +1,7 @@
-"""The labels in Argo CD's `managedNamespaceMetadata` count like those of a Namespace manifest."""
+"""The labels in Argo CD's `managedNamespaceMetadata` count like those of a Namespace manifest.
+
+The cases of a test share one plan. Each has its own namespace, with two Applications.
+"""
 
 from typing import Any
 
@@ -8,7 +11,6 @@ from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.kubernetes.gitops import manifest
 
-WEB_FILE = "web/web.yaml"
 WEB = """\
 apiVersion: apps/v1
 kind: Deployment
@@ -19,8 +21,7 @@ spec:
     metadata: {labels: {app: web}}
     spec: {containers: [{name: web, image: "web:1.0.0"}]}
 """
-ON_HOST = {WEB_FILE: WEB.replace("{cont", "{hostNetwork: true, cont")}
-NAMESPACE = manifest("Namespace", "shop")
+ON_HOST = WEB.replace("{cont", "{hostNetwork: true, cont")
 LOCAL = "https://kubernetes.default.svc"
 REMOTE = "https://prod.example.com"
 
@@ -28,11 +29,7 @@ pytestmark = pytest.mark.usefixtures("with_validation")
 
 
 def make_spec(
-    path: str,
-    level: str | None,
-    server: str = LOCAL,
-    creates: str = "true",
-    namespace: str = "shop",
+    path: str, namespace: str, level: str | None, server: str = LOCAL, creates: str = "true"
 ) -> dict[str, Any]:
     policy = {"automated": {"prune": True}, "syncOptions": [f"CreateNamespace={creates}"]}
     managed = {
@@ -46,22 +43,37 @@ def make_spec(
     }
 
 
-def deploy(name: str, level: str | None = None, **options: str) -> dict[str, str]:
-    return {f"apps/{name}.yaml": manifest("Application", name, **make_spec(name, level, **options))}
+def deploy(path: str, level: str | None = None, **options: str) -> dict[str, str]:
+    """Return the Application for a directory, whose parent has the name of its namespace."""
+    name, spec = path.replace("/", "-"), make_spec(path, path.partition("/")[0], level, **options)
+    return {f"apps/{name}.yaml": manifest("Application", name, **spec)}
 
 
-def generate(name: str, level: str) -> dict[str, str]:
+def generate(path: str, level: str) -> dict[str, str]:
+    name, spec = path.replace("/", "-"), make_spec(path, path.partition("/")[0], "{{level}}")
     generators = [{"list": {"elements": [{"level": level}]}}]
-    template = {"metadata": {"name": name}, "spec": make_spec(name, "{{level}}")}
+    template = {"metadata": {"name": name}, "spec": spec}
     text = manifest("ApplicationSet", name, generators=generators, template=template)
     return {f"apps/{name}.yaml": text}
 
 
-async def plan(shop: Shop, files: dict[str, str], edits: dict[str, str]) -> Run:
-    """Plan an app of apps, with and without `--all`."""
-    root = manifest("Application", "root", **make_spec("apps", None, namespace="argocd"))
-    common = {"root.yaml": root, WEB_FILE: WEB, "infra/flags.yaml": manifest("ConfigMap", "flags")}
-    shop.propose(common | deploy("web") | deploy("infra") | files, edits)
+def define(path: str) -> dict[str, str]:
+    return {f"{path}/namespace.yaml": manifest("Namespace", path.partition("/")[0])}
+
+
+def write_workloads(text: str, *namespaces: str) -> dict[str, str]:
+    return {f"{namespace}/web/web.yaml": text for namespace in namespaces}
+
+
+async def plan(shop: Shop, cases: dict[str, dict[str, str]], edits: dict[str, str]) -> Run:
+    """Plan an app of apps, with and without `--all`. `cases` has files by namespace."""
+    files = {"root.yaml": manifest("Application", "root", **make_spec("apps", "argocd", None))}
+    for namespace, own_files in cases.items():
+        files |= deploy(f"{namespace}/web") | write_workloads(WEB, namespace)
+        files |= deploy(f"{namespace}/infra")
+        files[f"{namespace}/infra/flags.yaml"] = manifest("ConfigMap", "flags")
+        files |= own_files
+    shop.propose(files, edits)
 
     result = await shop.plan_on_laptop()
     assert result.changes
@@ -70,63 +82,70 @@ async def plan(shop: Shop, files: dict[str, str], edits: dict[str, str]) -> Run:
 
 
 def list_refusals(result: Run) -> list[str]:
-    return [item["severity"] for item in result.findings if item["check"].startswith("refused")]
+    refusals = (item for item in result.findings if item["check"].startswith("refused"))
+    return sorted(f"{item['severity']} {item['object']}" for item in refusals)
 
 
-RESTRICTED = {
-    "own application": deploy("web", "baseline"),
-    "another application": deploy("infra", "baseline"),
-    "ApplicationSet": generate("infra", "baseline"),
-    "remote": deploy("infra", "baseline", server=REMOTE) | deploy("web", server=REMOTE),
-    "manifest elsewhere": deploy("web", "baseline") | {"infra/shop.yaml": NAMESPACE},
-}
-UNRESTRICTED = {
-    "not created": deploy("web", "baseline", creates="false"),
-    "another cluster": deploy("infra", "baseline", server=REMOTE),
-    "own manifest": deploy("infra", "baseline") | {"infra/shop.yaml": NAMESPACE},
-    "synced last": deploy("infra", "baseline") | deploy("web", "privileged"),
-}
+async def test_the_managed_level_decides_about_new_pods(shop: Shop) -> None:
+    restricted = {
+        "own": deploy("own/web", "baseline"),
+        "another": deploy("another/infra", "baseline"),
+        "generated": generate("generated/infra", "baseline"),
+        "remote": deploy("remote/infra", "baseline", server=REMOTE)
+        | deploy("remote/web", server=REMOTE),
+        "elsewhere": deploy("elsewhere/web", "baseline") | define("elsewhere/infra"),
+    }
+    unrestricted = {
+        "uncreated": deploy("uncreated/web", "baseline", creates="false"),
+        "foreign": deploy("foreign/infra", "baseline", server=REMOTE),
+        "defined": deploy("defined/infra", "baseline") | define("defined/infra"),
+        "overruled": deploy("overruled/infra", "baseline") | deploy("overruled/web", "privileged"),
+    }
+    cases = restricted | unrestricted
+
+    result = await plan(shop, cases, write_workloads(ON_HOST, *cases))
+
+    assert [change["kind"] for change in result.changes] == ["Deployment"] * len(cases)
+    assert list_refusals(result) == [f"fails Deployment/{name}/web" for name in sorted(restricted)]
 
 
-@pytest.mark.parametrize("case", RESTRICTED | UNRESTRICTED)
-async def test_the_managed_level_decides_about_new_pods(shop: Shop, case: str) -> None:
-    result = await plan(shop, (RESTRICTED | UNRESTRICTED)[case], ON_HOST)
+async def test_a_stricter_level_refuses_unchanged_pods(shop: Shop) -> None:
+    cases = {
+        "local": write_workloads(ON_HOST, "local"),
+        "remote": write_workloads(ON_HOST, "remote")
+        | deploy("remote/web", server=REMOTE)
+        | deploy("remote/infra", "privileged", server=REMOTE),
+    }
+    edits = deploy("local/infra", "baseline") | deploy("remote/infra", "baseline", server=REMOTE)
 
-    assert list_refusals(result) == (["fails"] if case in RESTRICTED else [])
+    result = await plan(shop, cases, edits)
 
-
-@pytest.mark.parametrize(("server", "old_level"), [(LOCAL, None), (REMOTE, "privileged")])
-async def test_a_stricter_level_refuses_unchanged_pods(
-    shop: Shop, server: str, old_level: str | None
-) -> None:
-    files = ON_HOST | deploy("web", server=server) | deploy("infra", old_level, server=server)
-
-    result = await plan(shop, files, deploy("infra", "baseline", server=server))
-
-    assert list_refusals(result) == ["fails"]
-    assert [change["kind"] for change in result.changes] == ["Application"]
+    assert list_refusals(result) == ["fails Deployment/local/web", "fails Deployment/remote/web"]
+    assert [change["kind"] for change in result.changes] == ["Application"] * 2
 
 
-@pytest.mark.parametrize(("level", "refusals"), [("privileged", []), (None, ["fails"])])
-async def test_a_level_stays_until_it_is_overwritten(
-    shop: Shop, level: str | None, refusals: list[str]
-) -> None:
-    result = await plan(shop, deploy("web", "baseline"), deploy("web", level) | ON_HOST)
+async def test_a_level_stays_until_it_is_overwritten(shop: Shop) -> None:
+    cases = {name: deploy(f"{name}/web", "baseline") for name in ("overwritten", "removed")}
+    edits = deploy("overwritten/web", "privileged") | deploy("removed/web")
 
-    assert list_refusals(result) == refusals
+    result = await plan(shop, cases, edits | write_workloads(ON_HOST, *cases))
+
+    assert list_refusals(result) == ["fails Deployment/removed/web"]
     assert "deleted-scope" not in {finding["check"] for finding in result.findings}
 
 
 async def test_an_invalid_level_is_refused(shop: Shop) -> None:
-    result = await plan(shop, {}, deploy("web", "baselin"))
+    result = await plan(shop, {"shop": {}}, deploy("shop/web", "baselin"))
 
-    assert list_refusals(result) == ["fails"]
+    assert list_refusals(result) == ["fails Namespace/shop"]
 
 
 @pytest.mark.parametrize(("level", "risk"), [("restricted", "review"), ("baseline", "routine")])
 async def test_an_image_update_needs_review_if_it_cannot_roll_out(
     shop: Shop, level: str, risk: str
 ) -> None:
-    result = await plan(shop, deploy("infra", level), {WEB_FILE: WEB.replace("1.0.0", "1.0.1")})
+    edits = write_workloads(WEB.replace("1.0.0", "1.0.1"), "shop")
+
+    result = await plan(shop, {"shop": deploy("shop/infra", level)}, edits)
 
     assert result.risk == risk

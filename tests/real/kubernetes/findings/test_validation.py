@@ -712,24 +712,6 @@ def test_objects_do_not_get_in_the_way_of_the_markers(validate: Validate) -> Non
     validate.expect([], objects, [])
 
 
-def test_parameters_of_a_policy_count_and_cost_the_server(validate: Validate) -> None:
-    """This is the last test, because it stops the server."""
-    rule, binding = policy("deployments", expression="params.data.mode == 'open'")
-    rule["spec"]["paramKind"] = {"apiVersion": "v1", "kind": "ConfigMap"}
-    binding["spec"]["paramRef"] = {"name": "gate", "parameterNotFoundAction": "Deny"}
-    closed, opened = (
-        make("v1", "ConfigMap", "gate", data={"mode": mode}) for mode in ("shut", "open")
-    )
-
-    async def borrow() -> ApiServer:
-        async with validate.servers.borrow("") as server:
-            return server
-
-    server = validate.runner.run(borrow())
-    validate.expect([rule, binding, closed], [rule, binding, web(), opened], [])
-    assert not server.is_reusable
-
-
 def test_the_server_overrules_the_table_of_immutable_fields(validate: Validate) -> None:
     def reader(**field_ref: str) -> Object:
         field_ref["fieldPath"] = "metadata.name"
@@ -843,3 +825,21 @@ def test_a_refused_workload_keeps_its_endpoints(validate: Validate) -> None:
 def test_each_unchecked_object_is_named(validate: Validate) -> None:
     cages = [make("zoo.test/v1", "Cage", name) for name in ("bears", "lions")]
     assert [finding.name for finding in validate.find([], cages)] == ["bears", "lions"]
+
+
+def test_parameters_of_a_policy_count_and_cost_the_server(validate: Validate) -> None:
+    """This is the last test, because it stops the server."""
+    rule, binding = policy("deployments", expression="params.data.mode == 'open'")
+    rule["spec"]["paramKind"] = {"apiVersion": "v1", "kind": "ConfigMap"}
+    binding["spec"]["paramRef"] = {"name": "gate", "parameterNotFoundAction": "Deny"}
+    closed, opened = (
+        make("v1", "ConfigMap", "gate", data={"mode": mode}) for mode in ("shut", "open")
+    )
+
+    async def borrow() -> ApiServer:
+        async with validate.servers.borrow("") as server:
+            return server
+
+    server = validate.runner.run(borrow())
+    validate.expect([rule, binding, closed], [rule, binding, web(), opened], [])
+    assert not server.is_reusable
