@@ -22,9 +22,6 @@ from tests.support.git import Files
 
 DEPLOYERS = "apps/deployers.yaml"
 FINALIZER = "resources-finalizer.argocd.argoproj.io"
-RENAMED_IMAGE = (
-    "resources: [web.yaml]\nimages: [{name: web, newName: a.example.test/web, newTag: %s}]"
-)
 
 
 def make_policy(*options: str, **automated: bool) -> Json:
@@ -121,6 +118,15 @@ def override(mode: str) -> Files:
     return {f"chart/.argocd-source-{NS}-web.yaml": text}
 
 
+def retag(tag: str) -> Files:
+    images = (
+        f"{{name: api, newTag: {tag}}}, {{name: web, newName: a.example.test/web, newTag: {tag}}}"
+    )
+    return {
+        "app/kustomization.yaml": f"resources: [a.yaml, api.yaml, web.yaml]\nimages: [{images}]"
+    }
+
+
 WEB: Files = {"app/web.yaml": deployment()}
 OTHER: Files = {"other/z.yaml": config("z")}
 TEAMS: Files = {f"teams/{name}/a.yaml": config(name) for name in ("red", "blue", "green")}
@@ -134,11 +140,13 @@ SCALED: Files = {"app/web.yaml": deployment(replicas=3)}
 SCALED_AND_EDITED: Files = {**SCALED, "app/a.yaml": config("a", "fast")}
 REPLICAS = [{"group": "apps", "kind": "Deployment", "jsonPointers": ["/spec/replicas"]}]
 REPLACED = with_options("Force=true,Replace=true")
-HOOK = {"argocd.argoproj.io/hook": "PreSync"}
+HOOK: Files = {"app/hook.yaml": config("hook", annotations={"argocd.argoproj.io/hook": "PreSync"})}
 
 SCENARIOS = {
     # Pruning and deletion
-    "prune": edit({**APP, **PROTECTED}, {**MIXED_EDITS, **dict.fromkeys(PROTECTED)}),
+    "prune-and-hook": edit(
+        {**APP, **PROTECTED}, {**MIXED_EDITS, **dict.fromkeys(PROTECTED), **HOOK}
+    ),
     "no-prune": edit(APP, MIXED_EDITS, syncPolicy=make_policy(prune=False)),
     "manual-sync": edit(APP, MIXED_EDITS, syncPolicy={"retry": {}}),
     "emptied": edit({**APP, "app/README.md": "Text"}, dict.fromkeys(APP)),
@@ -147,27 +155,32 @@ SCENARIOS = {
         dict.fromkeys(APP),
         syncPolicy=make_policy(allowEmpty=True),
     ),
-    "finalizer": edit({**APP, **PROTECTED}, {DEPLOYERS: None}),
-    "no-finalizer": edit(APP, {DEPLOYERS: None}, cascades=False),
+    "finalizers": argo(
+        {
+            **APP,
+            **PROTECTED,
+            **OTHER,
+            DEPLOYERS: application() + application("web-2", path="other", cascades=False),
+        },
+        {DEPLOYERS: None},
+    ),
     # Changes that aren't applied
-    "ignored-field": edit(WEB, SCALED, ignoreDifferences=REPLICAS),
-    "ignored-field-in-sync": edit({**APP, **WEB}, SCALED_AND_EDITED, ignoreDifferences=REPLICAS),
+    "ignored-field-and-hook": edit(WEB, {**SCALED, **HOOK}, ignoreDifferences=REPLICAS),
+    "ignored-field-and-replace-in-sync": edit(
+        {**APP, **WEB, "app/api.yaml": deployment(name="api", annotations=REPLACED)},
+        SCALED_AND_EDITED,
+        ignoreDifferences=REPLICAS,
+    ),
     "respect-ignored": edit(
         {**APP, **WEB},
         SCALED_AND_EDITED,
         ignoreDifferences=REPLICAS,
         syncPolicy=make_policy("RespectIgnoreDifferences=true"),
     ),
-    "hook-alone": edit(APP, {"app/hook.yaml": config("hook", annotations=HOOK)}),
-    "hook-in-sync": edit(APP, {**MIXED_EDITS, "app/hook.yaml": config("hook", annotations=HOOK)}),
     # Immutable fields
     "immutable": edit(WEB, {"app/web.yaml": deployment(app="shop")}),
     "force": edit(
         WEB, {"app/web.yaml": deployment(app="shop", annotations=with_options("Force=true"))}
-    ),
-    "force-and-replace": edit(
-        {**APP, "app/web.yaml": deployment(annotations=REPLACED)},
-        {"app/a.yaml": config("a", "fast")},
     ),
     # Other deployers
     "renamed": edit(APP, {DEPLOYERS: application("web-2", wave=1)}),
@@ -196,21 +209,23 @@ SCENARIOS = {
             {"repoURL": URL, "targetRevision": "main", "ref": "values"},
         ],
     ),
-    "replaced-images": edit(
+    # The first image replaces an entry, the second follows one, and the component is missing.
+    "kustomize-options": edit(
         {
+            "app/a.yaml": config("a"),
+            "app/api.yaml": deployment("api", name="api"),
             "app/web.yaml": deployment("web"),
-            "app/kustomization.yaml": "resources: [web.yaml]\nimages: [{name: web, newTag: v1}]",
+            "app/extra/README.md": "Text",
+            **retag("v1"),
         },
-        {"app/kustomization.yaml": "resources: [web.yaml]\nimages: [{name: web, newTag: v2}]"},
-        options={"kustomize": {"images": ["web=mirror.example.test/web"]}},
-    ),
-    "chained-images": edit(
-        {
-            "app/web.yaml": deployment("web"),
-            "app/kustomization.yaml": RENAMED_IMAGE % "v1",
+        {"app/a.yaml": config("a", "fast"), **retag("v2")},
+        options={
+            "kustomize": {
+                "images": ["api=mirror.example.test/api", "a.example.test/web:v9"],
+                "components": ["extra"],
+                "ignoreMissingComponents": True,
+            }
         },
-        {"app/kustomization.yaml": RENAMED_IMAGE % "v2"},
-        options={"kustomize": {"images": ["a.example.test/web:v9"]}},
     ),
     "directory": edit(
         APP,
@@ -221,11 +236,6 @@ SCENARIOS = {
         {**APP, "app/README.md": "Text"},
         {"app/a.yaml": None, "app/a.locked": config("a"), "app/c.locked": config("c")},
         options={"directory": {"disableExtensionFilter": True}},
-    ),
-    "missing-component": edit(
-        {**APP, "app/kustomization.yaml": "resources: [a.yaml]", "app/extra/README.md": "Text"},
-        {"app/a.yaml": config("a", "fast")},
-        options={"kustomize": {"components": ["extra"], "ignoreMissingComponents": True}},
     ),
     "missing-path": edit(APP, {DEPLOYERS: application(path="typo")}),
     # ApplicationSets

@@ -73,7 +73,13 @@ def switch_branch(old: str, new: str) -> Scenario:
 
 
 def marked(key: str, value: str, mode: str = "slow") -> Files:
-    return {"app/b.yaml": config("b", mode, {f"{PREFIX}/{key}": value})}
+    """Return a ConfigMap with an annotation, whose key is also its name."""
+    return {f"app/{key}.yaml": config(key, mode, {f"{PREFIX}/{key}": value})}
+
+
+def separate(*names: str) -> Files:
+    """Return a directory with one ConfigMap for each name."""
+    return {f"{name}/a.yaml": config(name) for name in names}
 
 
 def variables(**values: str) -> dict[str, Any]:
@@ -84,8 +90,13 @@ def stored_variables(zone: str) -> str:
     return document("ConfigMap", {"name": "variables", "namespace": NS}, data={"ZONE": zone})
 
 
-def overlay(text: str) -> Files:
-    return {"app/kustomization.yaml": f"resources: [web.yaml]\n{text}\n"}
+def overlay(tag: str, mode: str) -> Files:
+    text = (
+        "resources: [web.yaml]\n"
+        f"images: [{{name: web, newTag: {tag}}}]\n"
+        f"configMapGenerator: [{{name: env, literals: [mode={mode}]}}]\n"
+    )
+    return {"app/kustomization.yaml": text}
 
 
 WEB: Files = {"app/web.yaml": deployment()}
@@ -98,16 +109,21 @@ FORMS = "${ZONE:0:2} ${ZONE/-/_} ${ZONE^^} ${ZONE##*-} ${#ZONE} ${TIER:-basic} $
 
 SCENARIOS = {
     # Pruning and deletion
-    "prune": edit(APP, MIXED_EDITS),
+    "prune": edit({**APP, **marked("prune", "disabled")}, {**MIXED_EDITS, "app/prune.yaml": None}),
     "no-prune": edit(APP, MIXED_EDITS, prune=False),
-    "prune-disabled": edit({**APP, **marked("prune", "disabled")}, {"app/b.yaml": None}),
     "prune-turned-off-too-late": edit(
         APP, {DEPLOYERS: kustomization("early", prune=False), "app/b.yaml": None}, name="early"
     ),
     "prune-turned-on": edit(APP, {DEPLOYERS: kustomization(), "app/b.yaml": None}, prune=False),
     "deployer-removed": edit({**APP, **marked("prune", "disabled")}, {DEPLOYERS: None}),
-    "policy-orphan": edit(APP, {DEPLOYERS: None}, deletionPolicy="Orphan"),
-    "policy-delete": edit(APP, {DEPLOYERS: None}, prune=False, deletionPolicy="Delete"),
+    "deletion-policies": flux(
+        {
+            **separate("orphan", "delete"),
+            DEPLOYERS: kustomization("web-orphan", "orphan", deletionPolicy="Orphan")
+            + kustomization("web-delete", "delete", prune=False, deletionPolicy="Delete"),
+        },
+        {DEPLOYERS: None},
+    ),
     "parent-removed": edit(NESTED, {DEPLOYERS: None}, path="other"),
     "parent-keeps-child": edit(NESTED, {"other/child.yaml": None}, path="other", prune=False),
     "namespace-removed": flux(
@@ -121,13 +137,13 @@ SCENARIOS = {
     # Changes that aren't applied
     "suspended": suspended(MIXED_EDITS),
     "suspended-deployer-removed": suspended({DEPLOYERS: None}),
-    "reconcile-disabled": edit(APP, marked("reconcile", "disabled", "fast")),
-    "if-not-present": edit(
-        {**APP, **marked("ssa", "IfNotPresent")}, marked("ssa", "IfNotPresent", "fast")
-    ),
-    "ignored-field": edit(
-        WEB,
-        {"app/web.yaml": deployment(replicas=3)},
+    "skipped-objects-and-fields": edit(
+        {**WEB, **marked("ssa", "IfNotPresent"), "app/reconcile.yaml": config("reconcile")},
+        {
+            **marked("reconcile", "disabled", "fast"),
+            **marked("ssa", "IfNotPresent", "fast"),
+            "app/web.yaml": deployment(replicas=3),
+        },
         ignore=[{"paths": ["/spec/replicas"], "target": {"kind": "Deployment"}}],
     ),
     # Immutable fields
@@ -149,10 +165,18 @@ SCENARIOS = {
     # Rendering
     "new-path": edit({**APP, **OTHER}, {DEPLOYERS: kustomization(path="other")}),
     "name-prefix": edit(APP, {DEPLOYERS: kustomization(namePrefix="eu-")}),
-    "variable-forms": edit(
-        {"app/a.yaml": config("a", FORMS), "app/b.yaml": config("b", "${ZONE:2:1}x")},
-        {DEPLOYERS: kustomization(postBuild=variables(ZONE="us-east"))},
-        postBuild=variables(ZONE="eu-west"),
+    "variable-forms-and-strategy": flux(
+        {
+            "app/a.yaml": config("a", FORMS),
+            "app/b.yaml": config("b", "${ZONE:2:1}x"),
+            "other/z.yaml": config("z", "${MODE:=strict}"),
+            DEPLOYERS: kustomization(postBuild=variables(ZONE="eu-west"))
+            + kustomization("web-2", "other"),
+        },
+        {
+            DEPLOYERS: kustomization(postBuild=variables(ZONE="us-east"))
+            + kustomization("web-2", "other", postBuild={"substituteStrategy": "Always"})
+        },
     ),
     "variables-from-config-map": edit(
         {
@@ -163,34 +187,19 @@ SCENARIOS = {
         {"cluster/variables.yaml": stored_variables("us")},
         postBuild={"substituteFrom": [{"kind": "ConfigMap", "name": "variables"}]},
     ),
-    "substitute-always": edit(
-        {"app/a.yaml": config("a", "${MODE:=strict}")},
-        {DEPLOYERS: kustomization(postBuild={"substituteStrategy": "Always"})},
-    ),
-    "merged-images": edit(
-        {"app/web.yaml": deployment("web"), **overlay("images: [{name: web, newTag: v1}]")},
-        overlay("images: [{name: web, newTag: v2}]"),
+    # The images are merged, the patch hides the new replicas, and the component is missing.
+    "kustomize-options": edit(
+        {"app/web.yaml": deployment("web"), **overlay("v1", "slow")},
+        {"app/web.yaml": deployment("web", replicas=2), **overlay("v2", "fast")},
         images=[{"name": "web", "newName": "mirror.example.test/web"}],
-    ),
-    "patch-hides-change": edit(
-        WEB,
-        {"app/web.yaml": deployment(replicas=2)},
         patches=[
             {
                 "target": {"kind": "Deployment"},
                 "patch": "- {op: replace, path: /spec/replicas, value: 5}",
             }
         ],
-    ),
-    "missing-component": edit(
-        {**WEB, **overlay("")},
-        {"app/web.yaml": deployment("web:2")},
         components=["../extras"],
         ignoreMissingComponents=True,
-    ),
-    "generated-config-map": edit(
-        {**WEB, **overlay("configMapGenerator: [{name: env, literals: [mode=slow]}]")},
-        overlay("configMapGenerator: [{name: env, literals: [mode=fast]}]"),
     ),
     # Branches
     "root-joins-branch": switch_branch("dev", "main"),

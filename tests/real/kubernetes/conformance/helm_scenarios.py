@@ -50,29 +50,28 @@ SCENARIOS = {
             DEPLOYERS: release(values={"mode": "fast"}),
             **dict.fromkeys(EXTRAS),
             **template("new", config("new")),
-        },
-    ),
-    "overridden-default": edit({}, {"chart/values.yaml": "mode: fast"}, values={"mode": "own"}),
-    "uninstall": edit({**EXTRAS, "chart/crds/items.yaml": crd()}, {DEPLOYERS: None}),
-    "release-name": edit(EXTRAS, {DEPLOYERS: release(releaseName="shop")}),
-    "default-release-name": edit({}, {DEPLOYERS: release(releaseName="web")}),
-    "crds-directory": edit(
-        {"chart/crds/items.yaml": crd(), "chart/crds/olds.yaml": crd("olds")},
-        {
-            "chart/crds/items.yaml": crd(description="Changed"),
-            "chart/crds/olds.yaml": None,
-            "chart/crds/news.yaml": crd("news"),
-        },
-    ),
-    "crd-leaves-templates": edit(
-        template("items", crd()), {**template("items", None), "chart/crds/items.yaml": crd()}
-    ),
-    "is-upgrade": edit(
-        {},
-        {
             **template("a", f"{{{{ if .Release.IsUpgrade }}}}\n{config('upgrade')}{{{{ end }}}}"),
             **template("b", f"{{{{ if .Release.IsInstall }}}}\n{config('install')}{{{{ end }}}}"),
         },
+    ),
+    "uninstall": edit({**EXTRAS, "chart/crds/items.yaml": crd()}, {DEPLOYERS: None}),
+    "release-name": edit(EXTRAS, {DEPLOYERS: release(releaseName="shop")}),
+    "default-release-name": edit({}, {DEPLOYERS: release(releaseName="web")}),
+    # An overridden default, the directory `crds`, and a disabled hook.
+    "edits-without-effect": edit(
+        {"chart/crds/items.yaml": crd(), "chart/crds/olds.yaml": crd("olds")},
+        {
+            "chart/values.yaml": "mode: fast",
+            "chart/crds/items.yaml": crd(description="Changed"),
+            "chart/crds/olds.yaml": None,
+            "chart/crds/news.yaml": crd("news"),
+            **hook("new", "pre-upgrade"),
+        },
+        values={"mode": "own"},
+        upgrade={"disableHooks": True},
+    ),
+    "crd-leaves-templates": edit(
+        template("items", crd()), {**template("items", None), "chart/crds/items.yaml": crd()}
     ),
     "hooks": edit(
         {**hook("setup", "pre-install"), **hook("old", "pre-install")},
@@ -82,7 +81,6 @@ SCENARIOS = {
             **hook("new", "pre-upgrade"),
         },
     ),
-    "hooks-disabled": edit({}, hook("new", "pre-upgrade"), upgrade={"disableHooks": True}),
     "immutable": edit(template("web", deployment()), template("web", deployment(app="shop"))),
     "required-value": edit({}, template("check", '{{ required "set a host" .Values.host }}')),
 }

@@ -62,15 +62,19 @@ def config(
 
 
 def deployment(
-    image: str = "web:1", app: str = "web", replicas: int = 1, annotations: Json | None = None
+    image: str = "web:1",
+    app: str = "web",
+    replicas: int = 1,
+    annotations: Json | None = None,
+    name: str = "web",
 ) -> str:
-    """Return the Deployment `web`. `app` is in its selector, which is immutable."""
+    """Return a Deployment. `app` is in its selector, which is immutable."""
     pod = {
         "metadata": {"labels": {"app": app}},
         "spec": {"containers": [{"name": "web", "image": image}]},
     }
     spec = {"replicas": replicas, "selector": {"matchLabels": {"app": app}}, "template": pod}
-    return document("Deployment", {"name": "web", "annotations": annotations}, spec=spec)
+    return document("Deployment", {"name": name, "annotations": annotations}, spec=spec)
 
 
 def crd(plural: str = "items", description: str = "An item") -> str:
