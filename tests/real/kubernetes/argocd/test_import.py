@@ -41,9 +41,14 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Repository:
 
 
 @pytest.fixture(autouse=True)
-def applications(
-    argo_cd: ArgoCd, repository: Repository, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[None]:
+def account(argo_cd: ArgoCd, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Use the account with the documented permissions, and delete all Applications afterwards."""
+    monkeypatch.setenv("ARGOCD_AUTH_TOKEN", argo_cd.tokens["foretell"])
+    yield
+    argo_cd.delete_applications()
+
+
+def deploy_applications(argo_cd: ArgoCd, repository: Repository) -> None:
     """Deploy a plain directory, two sources, an ApplicationSet of two, and an app of apps."""
     kubernetes = argo_cd.kubernetes
     kubernetes.create(application("config", repository.source("plain")))
@@ -53,9 +58,6 @@ def applications(
     kubernetes.create(app_of_apps(repository, "parent", child))
     for name in ("config", "shop", "fleet-eu", "fleet-us", "parent", "child"):
         argo_cd.wait_for_application(name)
-    monkeypatch.setenv("ARGOCD_AUTH_TOKEN", argo_cd.tokens["foretell"])
-    yield
-    argo_cd.delete_applications()
 
 
 @pytest.fixture
@@ -85,9 +87,10 @@ def run_plan(
     return plan
 
 
-def test_every_application_becomes_a_target(
-    argo_cd: ArgoCd, repository: Repository, tmp_path: Path
+def test_every_application_becomes_a_target_and_only_affected_ones_are_planned(
+    argo_cd: ArgoCd, repository: Repository, run_plan: PlanRunner, tmp_path: Path
 ) -> None:
+    deploy_applications(argo_cd, repository)
     file = tmp_path / "foretell.yaml"
     flags = ["--argocd", argo_cd.address, "--repo", repository.address, "-f", str(file)]
     assert run(["inventory", "import", "argo-cd", *flags]) == 0
@@ -111,24 +114,13 @@ def test_every_application_becomes_a_target(
         "shop": "",
     }
 
-
-def test_an_empty_commit_changes_no_target(repository: Repository, run_plan: PlanRunner) -> None:
-    targets = run_plan("--sha", repository.commit(), "--detailed-exitcode")
-    assert {target["resourceName"] for target in targets} == {
-        "child",
-        "config",
-        "fleet-eu",
-        "fleet-us",
-        "parent",
-        "shop",
-    }
-    assert {target["hasChanges"] for target in targets} == {False}
-
-
-def test_only_affected_applications_are_planned(
-    repository: Repository, run_plan: PlanRunner
-) -> None:
+    # An empty commit changes no target. With a missing base, everything is planned too.
     base = repository.commit()
+    targets = run_plan("--sha", base, "--detailed-exitcode")
+    assert {target["resourceName"] for target in targets} == set(creators)
+    assert {target["hasChanges"] for target in targets} == {False}
+    assert len(run_plan("--sha", base, "--base", "no-such-branch")) == 6
+
     repository.write("README.md", "read me\n")
     assert run_plan("--sha", repository.commit(), "--base", base) == []
 
@@ -203,7 +195,7 @@ def test_the_documented_permissions_cannot_create_an_applicationset(
         for name, error in (("intruder", "denied"), ("", "denied"), (PREVIEW_NAME, "is invalid")):
             document["metadata"] = {"name": name, "generateName": "intruder-"}
             assert error in api.post("/applicationsets", json=document).text
-    assert argo_cd.kubernetes.list_names("ApplicationSet") == {"fleet"}
+    assert argo_cd.kubernetes.list_names("ApplicationSet") == set()
 
 
 def test_nested_renamed_and_broken_applications_are_planned(
@@ -239,6 +231,7 @@ def test_applications_are_planned_as_the_commit_creates_them(
     argo_cd: ArgoCd, repository: Repository, run_plan: PlanRunner
 ) -> None:
     """A child of the app of apps has another source, and an ApplicationSet finds a new path."""
+    deploy_applications(argo_cd, repository)
     argo_cd.kubernetes.create(make_directory_set(repository, "overlay", "kustom/*"))
     argo_cd.wait_for_application("overlay-eu")
 
@@ -254,12 +247,6 @@ def test_applications_are_planned_as_the_commit_creates_them(
     (child,) = (target for target in targets if target["resourceName"] == "child")
     changes = {(resource["name"], resource["action"]) for resource in child["diff"]["resources"]}
     assert changes == {("eu-kustom", "delete"), ("plain", "add"), ("child", "modify")}
-
-
-def test_with_a_missing_base_everything_is_planned(
-    repository: Repository, run_plan: PlanRunner
-) -> None:
-    assert len(run_plan("--sha", repository.commit(), "--base", "no-such-branch")) == 6
 
 
 def test_an_interrupted_plan_leaves_nothing_on_the_server(

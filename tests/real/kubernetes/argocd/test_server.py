@@ -1,4 +1,4 @@
-"""The real Argo CD renders each kind of source and checks permissions."""
+"""The real Argo CD renders several sources and checks permissions."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -8,9 +8,7 @@ import pytest
 
 from tests.support.argocd.repository import (
     Repository,
-    app_of_apps,
     application,
-    application_set,
     make_repository,
 )
 from tests.support.argocd.server import ArgoCd
@@ -66,23 +64,6 @@ def test_an_account_without_a_policy_sees_no_application(
     assert visible == {"foretell": ["seen"], "stranger": []}
 
 
-def test_a_plain_directory_is_rendered(argo_cd: ArgoCd, repository: Repository) -> None:
-    argo_cd.kubernetes.create(application("a-directory", repository.source("plain")))
-    assert list_rendered(argo_cd, "a-directory") == [("ConfigMap", "plain")]
-
-
-def test_a_chart_is_rendered_under_the_name_of_its_application(
-    argo_cd: ArgoCd, repository: Repository
-) -> None:
-    argo_cd.kubernetes.create(application("a-chart", repository.source("chart")))
-    assert list_rendered(argo_cd, "a-chart") == [("Deployment", "a-chart")]
-
-
-def test_an_overlay_is_rendered(argo_cd: ArgoCd, repository: Repository) -> None:
-    argo_cd.kubernetes.create(application("an-overlay", repository.source("kustom/eu")))
-    assert list_rendered(argo_cd, "an-overlay") == [("ConfigMap", "eu-kustom")]
-
-
 def test_several_sources_are_rendered_as_one(argo_cd: ArgoCd, repository: Repository) -> None:
     sources = [*repository.make_chart_sources(), repository.source("plain")]
     argo_cd.kubernetes.create(application("several", *sources))
@@ -96,20 +77,6 @@ def test_several_sources_are_rendered_as_one(argo_cd: ArgoCd, repository: Reposi
         if manifest["kind"] == "Deployment"
     ]
     assert deployment["spec"]["replicas"] == 3
-
-
-def test_an_app_of_apps_creates_its_children(argo_cd: ArgoCd, repository: Repository) -> None:
-    child = application("child", repository.source("plain"))
-    argo_cd.kubernetes.create(app_of_apps(repository, "parent", child))
-    assert list_rendered(argo_cd, "parent") == [("Application", "child")]
-    assert list_rendered(argo_cd, "child") == [("ConfigMap", "plain")]
-
-
-def test_an_applicationset_creates_applications(argo_cd: ArgoCd, repository: Repository) -> None:
-    source = repository.source("chart", helm={"releaseName": "web-{{.region}}"})
-    argo_cd.kubernetes.create(application_set("fleet", source, "eu", "us"))
-    for region in ("eu", "us"):
-        assert list_rendered(argo_cd, f"fleet-{region}") == [("Deployment", f"web-{region}")]
 
 
 def test_stop_ends_the_background_processes(tmp_path: Path) -> None:
