@@ -4,7 +4,6 @@ import pytest
 from msgspec import structs
 
 from foretell.approvals import plan_record
-from tests.real.approvals.shortcuts import rewind_afterwards
 from tests.support.terraform.rollout import PROD, STAGING, Rollout
 from tests.support.terraform.team import Team, resource
 
@@ -16,6 +15,14 @@ USES_MODULE = 'module "app" { source = "../../../modules/app" }\n'
 @pytest.fixture
 def rollout(team: Team) -> Rollout:
     return Rollout(team)
+
+
+def fail_in_staging(rollout: Rollout) -> None:
+    for stack in (STAGING, PROD):
+        rollout.add(stack, "risky", rollout.make_fragile(stack))
+    rollout.land()
+    rollout.start_outage(STAGING)
+    rollout.run_job(1)
 
 
 @pytest.mark.parametrize("is_planned", [True, False])
@@ -35,47 +42,14 @@ def test_renaming_its_file_does_not_undo_a_change(rollout: Rollout, is_planned: 
     rollout.assert_held(PROD)
 
 
-def test_production_stays_held_after_a_failure_in_staging(rollout: Rollout) -> None:
-    rollout.team.stacks.write(MODULE, resource("app", 'input = "1"'))
-    rollout.start(DB + USES_MODULE, STAGING, PROD)
-    for stack in (STAGING, PROD):
-        rollout.add(stack, "risky", rollout.make_fragile(stack))
-    failed = rollout.land()
-    rollout.start_outage(STAGING)
-    rollout.run_job(1)
+def test_moving_the_stack_does_not_undo_a_change(rollout: Rollout) -> None:
+    rollout.start(DB, STAGING, PROD)
+    fail_in_staging(rollout)
 
-    for check in (
-        check_moving_the_stack_does_not_undo_the_change,
-        check_an_edit_of_a_shared_module_is_no_fix_after_a_revert,
-        check_staging_is_not_up_to_date_after_a_pushed_revert,
-    ):
-        with rewind_afterwards(rollout.team.github):
-            check(rollout)
-        rollout.merged = [failed]
-
-
-def check_moving_the_stack_does_not_undo_the_change(rollout: Rollout) -> None:
     rollout.git("mv", f"live/{PROD}", "live/prod/orders")
     rollout.land()
 
     rollout.assert_held(PROD, code=None)
-
-
-def check_an_edit_of_a_shared_module_is_no_fix_after_a_revert(rollout: Rollout) -> None:
-    rollout.delete(STAGING, "risky.tf")
-    rollout.land()
-
-    rollout.team.stacks.write(MODULE, resource("app", 'input = "2"'))
-    rollout.land()
-
-    rollout.assert_held(PROD)
-
-
-def check_staging_is_not_up_to_date_after_a_pushed_revert(rollout: Rollout) -> None:
-    rollout.delete(STAGING, "risky.tf")
-    rollout.team.github.push()
-
-    rollout.assert_held(PROD)
 
 
 def test_a_canceled_change_can_hide_in_a_value_that_is_edited_again(rollout: Rollout) -> None:
@@ -92,6 +66,29 @@ def test_a_canceled_change_can_hide_in_a_value_that_is_edited_again(rollout: Rol
     rollout.land()
 
     rollout.assert_announced()
+    rollout.assert_held(PROD)
+
+
+def test_an_edit_of_a_shared_module_is_no_fix_after_a_revert(rollout: Rollout) -> None:
+    rollout.team.stacks.write(MODULE, resource("app", 'input = "1"'))
+    rollout.start(DB + USES_MODULE, STAGING, PROD)
+    fail_in_staging(rollout)
+    rollout.delete(STAGING, "risky.tf")
+    rollout.land()
+
+    rollout.team.stacks.write(MODULE, resource("app", 'input = "2"'))
+    rollout.land()
+
+    rollout.assert_held(PROD)
+
+
+def test_staging_is_not_up_to_date_with_a_change_that_a_push_reverts(rollout: Rollout) -> None:
+    rollout.start(DB, STAGING, PROD)
+    fail_in_staging(rollout)
+
+    rollout.delete(STAGING, "risky.tf")
+    rollout.team.github.push()
+
     rollout.assert_held(PROD)
 
 
