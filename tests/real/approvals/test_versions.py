@@ -2,20 +2,22 @@
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
+from tests.real.approvals.shortcuts import deploy_by_hand, rewind_afterwards
 from tests.support.terraform.http_backend import StateServer, serve_state
-from tests.support.terraform.team import LIST, Team, resource
+from tests.support.terraform.team import LIST, Team, backend, resource
 
 OLD = "1.9.1"
 NEW = "1.11.5"
 ATLANTIS = """\
 projects:
-  - {dir: live/dev/db, terraform_distribution: opentofu, terraform_version: v%s}
+  - {dir: live/dev/web, terraform_distribution: opentofu, terraform_version: v%s}
 """
 PINS = {
     "live/dev/db/.opentofu-version": "%s\r\n",
@@ -49,37 +51,48 @@ def read_writer(team: Team, state: str) -> str:
     return version
 
 
-def make_apply_by_hash(team: Team) -> str:
-    plans = json.loads(team.shop.run("plan --all -o json", only_stdout=True))["plans"]
-    plan_hash = plans[0]["targets"][0]["agents"][0]["results"][0]["contentHash"]
-    return f"apply live/dev/db --key-env FORETELL_PLAN_KEY --expect-plan {plan_hash}"
+def make_hash_options(team: Team) -> dict[str, str]:
+    """Return each stack's options for an apply of its current plan."""
+    options = {}
+    for plan in json.loads(team.shop.run("plan --all -o json", only_stdout=True))["plans"]:
+        plan_hash = plan["targets"][0]["agents"][0]["results"][0]["contentHash"]
+        options[plan["deployment"]["slug"]] = (
+            f"--key-env FORETELL_PLAN_KEY --expect-plan {plan_hash}"
+        )
+    return options
 
 
 def require(version: str) -> str:
     return f'terraform {{ required_version = "{version}" }}\n'
 
 
-@pytest.mark.parametrize("file", PINS)
-def test_an_upgrade_is_one_pull_request(team: Team, tools: Path, file: str) -> None:
-    team.write("db")
-    team.write("dns")
-    team.stacks.write(file, PINS[file] % OLD)
+def test_an_upgrade_is_one_pull_request(team: Team, tools: Path) -> None:
+    """`db` and `web` each have one of the `PINS`, and `dns` has none."""
+    for name in ("db", "web", "dns"):
+        team.write(name)
+    for file, text in PINS.items():
+        team.stacks.write(file, text % OLD)
     team.deploy()
-    assert (read_writer(team, "db"), read_writer(team, "dns")) == (OLD, NEW)
+    assert [read_writer(team, name) for name in ("db", "web", "dns")] == [OLD, OLD, NEW]
 
-    team.stacks.write(file, PINS[file] % NEW)
+    for file, text in PINS.items():
+        team.stacks.write(file, text % NEW)
     comment = team.merge()
     team.shop.run("apply")
 
-    assert f"-tofu {OLD}\n+tofu {NEW}" in comment
+    assert re.search("### Foretell: terraform `version.* db and web", comment), comment
+    assert re.findall(r"-tofu (.*)\n\+tofu (.*)", comment) == [(OLD, NEW)]
     assert "dns" not in comment
     assert "ot covered" not in comment
     assert "🚀" not in comment
 
-    team.shop.append("live/dev/db/main.tf", resource("cache"))
+    for name in ("db", "web"):
+        team.shop.append(f"live/dev/{name}/main.tf", resource("cache"))
     team.merge()
-    assert f"{file} pins tofu {NEW}" in team.shop.run("apply")
-    assert read_writer(team, "db") == NEW
+    log = team.shop.run("apply")
+    for file in PINS:
+        assert f"{file} pins tofu {NEW}" in log
+    assert [read_writer(team, name) for name in ("db", "web")] == [NEW, NEW]
 
 
 def test_a_comment_names_the_versions_of_a_provider(team: Team) -> None:
@@ -121,7 +134,7 @@ def test_each_side_runs_with_its_own_version(team: Team, tools: Path) -> None:
 def test_a_pull_request_changes_bin(team: Team, tools: Path, inventory: str, new_bin: str) -> None:
     team.stacks.write("foretell.yaml", inventory % f"tofu-{OLD}")
     team.write("db", require(OLD) + resource("db"))
-    team.deploy()
+    deploy_by_hand(team, "db", tool=tools / f"tofu-{OLD}")
 
     team.stacks.write("foretell.yaml", inventory % new_bin.replace("TOOLS", str(tools)))
     team.write("db", require(NEW) + resource("replica"))
@@ -140,7 +153,7 @@ def test_a_pull_request_cannot_run_its_own_executable(
     team: Team, tools: Path, tmp_path: Path, executable: str, monkeypatch
 ) -> None:
     team.write("db")
-    team.deploy()
+    team.github.push()
     monkeypatch.setenv("PATH", f"{os.environ['PATH']}:{Path.cwd()}/bin")
     for name in ("bin/tofu", "bin/tofu1.0.0"):
         team.stacks.write(name, f"#!/bin/sh\ntouch {tmp_path}/ran\n")
@@ -158,7 +171,7 @@ def test_a_stack_without_its_version_does_not_run(team: Team, tools: Path) -> No
     team.write("db")
     team.stacks.write(".tool-versions", f"opentofu {OLD}\n")
     team.merge()
-    by_hash = make_apply_by_hash(team)
+    by_hash = f"apply live/dev/db {make_hash_options(team)['db']}"
     (tools / f"tofu-{OLD}").unlink()
 
     for command in ("plan --all", "apply", by_hash):
@@ -171,7 +184,7 @@ def test_a_stack_without_its_version_does_not_run(team: Team, tools: Path) -> No
 def test_another_tool_in_a_pin_file_affects_no_stack(team: Team, tools: Path) -> None:
     team.write("db")
     team.stacks.write(".tool-versions", f"opentofu {OLD}\n")
-    team.deploy()
+    team.github.push()
 
     team.shop.append(".tool-versions", "nodejs 22.1.0\n")
 
@@ -195,7 +208,7 @@ def test_an_apply_does_not_download_opentofu(team: Team, tools: Path) -> None:
     team.stacks.write("foretell.yaml", OVERRIDE % "tofu")
     team.github.push()
     team.write("db")
-    team.merge()
+    team.merge_unchecked(is_planned=False)
     (tools / "tofu").unlink()
 
     assert "tofu not found: install it on PATH" in team.shop.run("apply", 1)
@@ -204,27 +217,33 @@ def test_an_apply_does_not_download_opentofu(team: Team, tools: Path) -> None:
 # An approval covers the pin
 
 
-@pytest.mark.parametrize(
-    ("reviewed", "pushed"),
-    [(f"opentofu {NEW}", f"opentofu {OLD}"), ("", f"opentofu {OLD}"), (f"opentofu {OLD}", "")],
-    ids=["changed", "added", "removed"],
-)
-def test_a_pushed_pin_voids_the_review_and_the_hash(
-    team: Team, tools: Path, reviewed: str, pushed: str
-) -> None:
-    team.stacks.write(".tool-versions", reviewed)
+def test_a_pushed_pin_voids_the_review_and_the_hash(team: Team, tools: Path) -> None:
+    """Each stack has a parent directory of its own, so the pin isn't among its files."""
+    pins = {
+        "changed": (f"opentofu {NEW}", f"opentofu {OLD}"),
+        "added": ("", f"opentofu {OLD}"),
+        "removed": (f"opentofu {OLD}", ""),
+    }
+    paths = {f"{name}/*": ["dev"] for name in pins}
+    team.stacks.write("foretell.yaml", json.dumps({"discovery": {"stacks": {"paths": paths}}}))
+    for name, (reviewed, _) in pins.items():
+        team.stacks.write(f"{name}/.tool-versions", reviewed)
     team.github.push()
-    team.write("db")
+    for name in pins:
+        team.stacks.write(f"{name}/dev/main.tf", backend(team.states / name) + resource(name))
     team.merge()
-    by_hash = make_apply_by_hash(team)
+    options = make_hash_options(team)
 
-    team.stacks.write(".tool-versions", pushed)
+    for name, (_, pushed) in pins.items():
+        team.stacks.write(f"{name}/.tool-versions", pushed)
     team.github.push()
     team.shop.run("apply", None)
 
-    assert "without a pull request changed the version pin" in "".join(team.github.read(1))
-    assert "version pin: changed" in team.shop.run(by_hash, None)
-    assert not (team.states / "db").exists()
+    comments = "".join(team.github.read(1))
+    for name in pins:
+        assert re.search(f"{name} / dev.*without a pull request changed the version pin", comments)
+        assert "version pin: changed" in team.shop.run(f"apply {name}/dev {options[name]}", None)
+        assert not (team.states / name).exists()
 
 
 def test_a_reaction_covers_the_pin_but_not_the_patch(team: Team, tools: Path) -> None:
@@ -246,31 +265,33 @@ def test_a_reaction_covers_the_pin_but_not_the_patch(team: Team, tools: Path) ->
     assert read_writer(team, "db") == OLD
 
 
-@pytest.mark.parametrize("reviewer", ["kim", None])
-def test_only_an_approved_merge_of_the_pin_keeps_a_review(
-    team: Team, tools: Path, reviewer: str | None
-) -> None:
+def test_only_an_approved_merge_of_the_pin_keeps_a_review(team: Team, tools: Path) -> None:
     team.write("db")
     team.stacks.write(".tool-versions", f"opentofu {OLD}\n")
-    team.deploy()
+    deploy_by_hand(team, "db", tool=tools / f"tofu-{OLD}")
     team.shop.append("live/dev/db/main.tf", resource("cache"))
     team.propose()
 
     team.stacks.write(".tool-versions", f"opentofu {NEW}\n")
-    team.merge_unchecked(reviewer=reviewer)
+    team.merge()
     team.shop.append(".tool-versions", "nodejs 22.1.0\n")
     team.github.push()
-    team.github.merge(2)
-    team.shop.run("apply", None)
+    team.github.merge(1)
 
-    expected = (["cache", "db"], NEW) if reviewer else (["db"], OLD)
-    assert (team.list_resources("db"), read_writer(team, "db")) == expected
+    with rewind_afterwards(team.github):
+        fake = team.github.fake
+        fake.pull(fake.repo("acme/shop"), 2).reviews.clear()
+        team.shop.run("apply", None)
+        assert (team.list_resources("db"), read_writer(team, "db")) == (["db"], OLD)
+
+    team.shop.run("apply")
+    assert (team.list_resources("db"), read_writer(team, "db")) == (["cache", "db"], NEW)
 
 
 def test_a_revert_that_keeps_the_pin_does_not_undo_a_merge(team: Team, tools: Path) -> None:
     team.write("db")
     team.stacks.write(".tool-versions", f"opentofu {OLD}\n")
-    team.deploy()
+    deploy_by_hand(team, "db", tool=tools / f"tofu-{OLD}")
     team.shop.append("live/dev/db/main.tf", resource("cache"))
     team.stacks.write(".tool-versions", f"opentofu {NEW}\n")
     team.merge_unchecked(reviewer=None)
@@ -278,7 +299,7 @@ def test_a_revert_that_keeps_the_pin_does_not_undo_a_merge(team: Team, tools: Pa
     team.write("db")
     team.stacks.write("live/dev/db/queue.tf", resource("queue"))
 
-    assert "unapproved changes from pull request 2" in team.propose()
+    assert "unapproved changes from pull request 1" in team.propose()
 
 
 # Comments that commit e59dd4387 has signed for a pinned stack
