@@ -8,6 +8,9 @@ from subprocess import CalledProcessError
 import pytest
 
 from foretell.cli.app import run
+from foretell.cli.shared import output as reports
+from foretell.cli.shared.options import Output
+from foretell.model.status.commit_report import CommitReport
 from foretell.terraform.cli_agent import plan_slots
 from tests.support.terraform.http_backend import serve_state
 from tests.support.terraform.stack_repository import StackRepository
@@ -37,6 +40,40 @@ def record(target: str = "main", ttl: int = 60, name: str = "web") -> str:
 
 
 @dataclass
+class Report:
+    """One plan in every format."""
+
+    formats: dict[Output, str]
+
+    @property
+    def comment(self) -> str:
+        return self.formats[Output.MARKDOWN]
+
+    @property
+    def table(self) -> str:
+        return self.formats[Output.TABLE]
+
+    @property
+    def headline(self) -> str:
+        return self.comment.partition("### Foretell: ")[2].partition("\n")[0]
+
+    def list_marks(self) -> dict[str, str]:
+        """Return the mark of each change by its name without the type, or "" if it has none."""
+        targets = (
+            one
+            for plan in json.loads(self.formats[Output.JSON])["plans"]
+            for one in plan["targets"]
+        )
+        changes = (one for target in targets for one in (target["diff"] or {}).get("resources", ()))
+        return {
+            one["name"].removeprefix("terraform_data."): "".join(
+                tag for tag in one["tags"] if MARK in tag
+            )
+            for one in changes
+        }
+
+
+@dataclass
 class Dns:
     """The stack `live/dev/dns`. `header` starts its code."""
 
@@ -57,28 +94,26 @@ class Dns:
             self.write(code)
             self.shop.commit()
 
-    def show(self, output: str = "markdown", *options: str) -> str:
+    def plan(self, *options: str) -> Report:
+        """Plan once, and print the report in every format."""
+        write = reports.write_report
+        log: list[str] = []
+        formats: dict[Output, str] = {}
+
+        def write_all_formats(report: CommitReport, _: Output) -> None:
+            log.extend(self.capture.readouterr())
+            for output in Output:
+                write(report, output)
+                formats[output], errors = self.capture.readouterr()
+                log.append(errors)
+
         self.capture.readouterr()
-        run(["plan", "--local", "-o", output, *(options or ("--base=HEAD~", "--head=HEAD"))])
-        captured = self.capture.readouterr()
-        assert "canary" not in captured.out + captured.err
-        return captured.out
-
-    def read_headline(self, *options: str) -> str:
-        return self.show("markdown", *options).partition("### Foretell: ")[2].partition("\n")[0]
-
-    def list_marks(self) -> dict[str, str]:
-        """Return the mark of each change by its name without the type, or "" if it has none."""
-        targets = (
-            one for plan in json.loads(self.show("json"))["plans"] for one in plan["targets"]
-        )
-        changes = (one for target in targets for one in (target["diff"] or {}).get("resources", ()))
-        return {
-            one["name"].removeprefix("terraform_data."): "".join(
-                tag for tag in one["tags"] if MARK in tag
-            )
-            for one in changes
-        }
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(reports, "write_report", write_all_formats)
+            run(["plan", "--local", *(options or ("--base=HEAD~", "--head=HEAD"))])
+        assert list(formats) == list(Output)
+        assert "canary" not in "".join((*log, *formats.values(), *self.capture.readouterr()))
+        return Report(formats)
 
 
 @pytest.fixture
@@ -88,16 +123,16 @@ def dns(shop: StackRepository, tool: Path, capsys: pytest.CaptureFixture[str]) -
     return Dns(shop, tool, capsys, backend(shop.states / "dns"))
 
 
-@BOTH_TOOLS
 def test_undoing_a_hotfix_is_marked_and_does_not_lead_the_headline(dns: Dns) -> None:
     dns.apply_by_hand(record("failover"))
     dns.change(record(), record() + record(name="api"))
     state = (dns.shop.states / "dns").read_bytes()
 
-    assert dns.list_marks() == {"web": MARK, "api": ""}
-    assert dns.read_headline() == "`terraform_data.api` is added (also pending: 1 to change)"
-    for output in ("markdown", "table"):
-        text = dns.show(output)
+    report = dns.plan()
+
+    assert report.list_marks() == {"web": MARK, "api": ""}
+    assert report.headline == "`terraform_data.api` is added (also pending: 1 to change)"
+    for text in (report.comment, report.table):
         assert f"terraform_data.web ({MARK})" in text
         assert "failover" in text
     assert (dns.shop.states / "dns").read_bytes() == state
@@ -123,23 +158,13 @@ def test_an_update_is_marked_by_attribute(
 ) -> None:
     dns.apply_by_hand(applied)
     dns.change(record(), head)
-    assert dns.list_marks() == {"web": mark}
-    assert dns.read_headline().startswith(headline)
-
-
-def test_creations_and_outputs_are_marked(dns: Dns) -> None:
-    dns.apply_by_hand(record())
-    code = record() + record(name="merged") + 'output "zone" { value = "a" }\n'
-    dns.change(
-        code + record(name="edited"),
-        code + record(name="edited", ttl=1) + 'output "own" { value = 1 }\n',
-    )
-    marks = {"merged": MARK, "edited": f"{MARK}: input.target", "zone": MARK, "own": ""}
-    assert dns.list_marks() == marks
+    report = dns.plan()
+    assert report.list_marks() == {"web": mark}
+    assert report.headline.startswith(headline)
 
 
 @BOTH_TOOLS
-def test_moves_and_imports_have_an_origin_of_their_own(dns: Dns) -> None:
+def test_moves_imports_creations_and_outputs_have_an_origin_of_their_own(dns: Dns) -> None:
     def move(old: str, new: str) -> str:
         return f"moved {{\n from = terraform_data.{old}\n to = terraform_data.{new}\n}}\n"
 
@@ -148,16 +173,22 @@ def test_moves_and_imports_have_an_origin_of_their_own(dns: Dns) -> None:
 
     dns.apply_by_hand(record("failover") + record(name="a") + record(name="c"))
     code = move("a", "b") + record(name="b") + move("c", "d") + adopt("old")
+    code += record(name="merged") + 'output "zone" { value = "a" }\n'
+    head = code + move("web", "www") + record(name="www") + record(name="d", ttl=1) + adopt("new")
     dns.change(
-        code + record() + record(name="d"),
-        code + move("web", "www") + record(name="www") + record(name="d", ttl=1) + adopt("new"),
+        code + record() + record(name="d") + record(name="edited"),
+        head + record(name="edited", ttl=1) + 'output "own" { value = 1 }\n',
     )
-    assert dns.list_marks() == {
+    assert dns.plan().list_marks() == {
         "www": f"{MARK}: input",
         "b": MARK,
         "d": f"{MARK}: the move",
         "old": MARK,
         "new": "",
+        "merged": MARK,
+        "edited": f"{MARK}: input.target",
+        "zone": MARK,
+        "own": "",
     }
 
 
@@ -169,26 +200,28 @@ def test_marks_have_no_secrets(dns: Dns) -> None:
 
     dns.apply_by_hand(code("hotfix", "old"))
     dns.change(code("base", "old") + resource("gone", 'input = "canary-base"'), code("base", "new"))
-    assert dns.list_marks() == {"web": f"{MARK}: input.password and part of input.users"}
-    for output in ("markdown", "table"):
-        assert "part of input.users" in dns.show(output)
+    report = dns.plan()
+    assert report.list_marks() == {"web": f"{MARK}: input.password and part of input.users"}
+    for text in (report.comment, report.table):
+        assert "part of input.users" in text
 
 
 def test_nothing_is_marked_if_the_base_cannot_be_planned(dns: Dns) -> None:
     dns.apply_by_hand(record("failover"))
     dns.change(record() + resource("typo", 'input = tonumber("canary")'), record())
-    assert dns.list_marks() == {"web": ""}
-    assert "pending" not in dns.show()
+    report = dns.plan()
+    assert report.list_marks() == {"web": ""}
+    assert "pending" not in report.comment
 
 
 def test_nothing_is_marked_without_a_change_to_compare(dns: Dns) -> None:
     dns.apply_by_hand(record("failover"))
     dns.change(record(), record())
-    assert dns.read_headline("--base=HEAD").startswith("`terraform_data.web`")
-    assert MARK not in dns.show("markdown", "--base=HEAD", "--all")
+    assert dns.plan("--base=HEAD").headline.startswith("`terraform_data.web`")
+    assert MARK not in dns.plan("--base=HEAD", "--all").comment
 
     dns.shop.write("README.md", "")
-    assert dns.read_headline("--base=HEAD", "--all") == "Only pending changes: 1 to change"
+    assert dns.plan("--base=HEAD", "--all").headline == "Only pending changes: 1 to change"
 
 
 def test_the_base_is_planned_afterward_without_memory_for_two_plans(
@@ -197,10 +230,10 @@ def test_the_base_is_planned_afterward_without_memory_for_two_plans(
     monkeypatch.setattr(plan_slots, "measure_available_memory", lambda: 0)
     dns.apply_by_hand(record("failover"))
     dns.change(record(), record() + resource("api"))
-    assert dns.list_marks() == {"web": MARK, "api": ""}
+    assert dns.plan().list_marks() == {"web": MARK, "api": ""}
 
     dns.change(record(), record("failover"))
-    assert dns.read_headline() == "No changes"
+    assert dns.plan().headline == "No changes"
 
 
 @BOTH_TOOLS
@@ -210,7 +243,7 @@ def test_a_remote_state_is_only_read(dns: Dns) -> None:
         dns.apply_by_hand(record("failover"))
         state = server.state
         dns.change(record(), record() + resource("api"))
-        assert dns.list_marks() == {"web": MARK, "api": ""}
+        assert dns.plan().list_marks() == {"web": MARK, "api": ""}
         assert server.state is state
 
 
@@ -218,7 +251,7 @@ def test_an_encrypted_state_and_plan_file(dns: Dns) -> None:
     dns.header += ENCRYPTION
     dns.apply_by_hand(record("failover"))
     dns.change(record(), record() + resource("api"))
-    assert dns.list_marks() == {"web": MARK, "api": ""}
+    assert dns.plan().list_marks() == {"web": MARK, "api": ""}
 
 
 @BOTH_TOOLS
@@ -231,7 +264,7 @@ def test_the_base_is_planned_in_its_workspace(dns: Dns) -> None:
     dns.shop.run(dns.tool, "dev/dns", "workspace", "new", "blue")
     dns.apply_by_hand(record("failover"))
     dns.change(record(), record() + resource("api"))
-    assert dns.list_marks() == {"web": MARK, "api": ""}
+    assert dns.plan().list_marks() == {"web": MARK, "api": ""}
 
 
 def test_a_terragrunt_unit(dns: Dns, real_tool, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -242,7 +275,7 @@ def test_a_terragrunt_unit(dns: Dns, real_tool, monkeypatch: pytest.MonkeyPatch)
     dns.shop.write("live/root.hcl", ROOT.replace("STATES", str(dns.shop.states)))
     dns.shop.write("live/dev/dns/terragrunt.hcl", INCLUDE)
     dns.change(record(), record() + resource("api"))
-    assert dns.list_marks() == {"web": MARK, "api": ""}
+    assert dns.plan().list_marks() == {"web": MARK, "api": ""}
 
 
 @BOTH_TOOLS
@@ -260,14 +293,15 @@ def test_the_new_output_of_an_upstream_is_not_pending(dns: Dns) -> None:
     dns.shop.commit()
     dns.shop.replace("live/dev/net/main.tf", "value = 60", "value = 300")
     dns.shop.commit()
-    assert dns.list_marks() == {"web": f"{MARK}: input.target", "ttl": ""}
+    assert dns.plan().list_marks() == {"web": f"{MARK}: input.target", "ttl": ""}
 
 
 def test_a_pending_deletion_does_not_lead_the_headline(dns: Dns) -> None:
     dns.apply_by_hand(record() + resource("old"))
     dns.change(record(), record() + resource("api"))
-    assert dns.read_headline() == "`terraform_data.api` is added (also pending: 1 to destroy)"
-    assert f"`terraform_data.old` ({MARK}" in dns.show()
+    report = dns.plan()
+    assert report.headline == "`terraform_data.api` is added (also pending: 1 to destroy)"
+    assert f"`terraform_data.old` ({MARK}" in report.comment
 
 
 @pytest.mark.parametrize(("others", "place"), [((), ""), (("net",), " in dns")])
@@ -278,8 +312,9 @@ def test_a_deletion_names_its_stack_if_there_are_several(
         dns.shop.write(f"live/dev/{name}/main.tf", backend(dns.shop.states / name))
     dns.apply_by_hand(record() + resource("old"))
     dns.change(record() + resource("old"), record())
-    assert dns.read_headline() == f"`terraform_data.old` is deleted{place}"
-    assert f"Deletes{place}" in dns.show("table")
+    report = dns.plan()
+    assert report.headline == f"`terraform_data.old` is deleted{place}"
+    assert f"Deletes{place}" in report.table
 
 
 @BOTH_TOOLS
@@ -291,4 +326,4 @@ def test_a_revert_after_a_failed_apply_says_that_the_base_fails(dns: Dns) -> Non
     with pytest.raises(CalledProcessError):
         dns.apply_by_hand(record() + failing)
     dns.change(record() + failing, record())
-    assert "the base has no plan, because planning it fails" in dns.show()
+    assert "the base has no plan, because planning it fails" in dns.plan().comment

@@ -4,10 +4,14 @@ import json
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from foretell.cli import drift
 from foretell.cli.app import run
+from foretell.cli.shared import output as reports
+from foretell.cli.shared.options import Output
 from tests.support.terraform.stack_repository import StackRepository
 
 SECRET = "canaryQ8z1VnR4kLw"
@@ -29,13 +33,25 @@ def show(shop: StackRepository, tool: Path, real_tool, monkeypatch, capsys) -> S
 
     def show(*command: str) -> str:
         shop.commit()
-        formats = ["json", "markdown"] if command else ["table", "json", "html", "markdown"]
-        for name in formats:
-            capsys.readouterr()
-            run([*(command or ("plan", "--local", "--base", "HEAD~")), "-o", name])
-            output = capsys.readouterr()
-            assert "canary" not in output.out + output.err
-        return str(output.out)
+        module, name = (drift, "_print_result") if command else (reports, "write_report")
+        write = getattr(module, name)
+        log: list[str] = []
+        printed: dict[Output, str] = {}
+
+        def write_all_formats(report: Any, _: Output) -> None:
+            log.extend(capsys.readouterr())
+            for output in Output:
+                write(report, output)
+                printed[output], errors = capsys.readouterr()
+                log.append(errors)
+
+        capsys.readouterr()
+        with monkeypatch.context() as patch:
+            patch.setattr(module, name, write_all_formats)
+            run(list(command or ("plan", "--local", "--base", "HEAD~")))
+        assert list(printed) == list(Output)
+        assert "canary" not in "".join((*log, *printed.values(), *capsys.readouterr()))
+        return printed[Output.MARKDOWN]
 
     return show
 
@@ -45,9 +61,14 @@ def write_stack(shop: StackRepository, name: str, code: str) -> None:
     shop.write(f"{name}/main.tf", f"terraform {{\n{backend}\n}}\n{code}")
 
 
-def apply(name: str, tool: str = "tofu") -> None:
+def apply(name: str) -> None:
     for arguments in (["init"], ["apply", "-auto-approve"]):
-        subprocess.run([tool, *arguments], cwd=name, check=True, capture_output=True)
+        subprocess.run(["tofu", *arguments], cwd=name, check=True, capture_output=True)
+
+
+def apply_unit(name: str) -> None:
+    command = ["terragrunt", "apply", "-auto-approve"]  # it runs `init` itself
+    subprocess.run(command, cwd=name, check=True, capture_output=True)
 
 
 def format_reader(shop: StackRepository, name: str) -> str:
@@ -114,8 +135,8 @@ def test_the_secret_of_a_removed_dependency_stays_masked(shop: StackRepository, 
     shop.write("db/terragrunt.hcl", "")
     dependency = 'dependency "db" { config_path = "../db" }\n'
     shop.write("app/terragrunt.hcl", dependency + "inputs = { note = dependency.db.outputs.a }")
-    apply("db", "terragrunt")
-    apply("app", "terragrunt")
+    apply("db")
+    apply_unit("app")
     shop.commit()
     shop.write("app/terragrunt.hcl", "")
 
@@ -178,7 +199,7 @@ def test_the_secret_of_a_removed_generate_block_is_masked(
     shop.write("app/zone", "edge-zone-02")
     seat = 'run_cmd("--terragrunt-quiet", "printf", "%s%s", "can", "ary7-harbor")'
     shop.write("app/terragrunt.hcl", f'locals {{\nseat = {seat}\nzone = "a"\n}}\n{GENERATE}')
-    apply("app", "terragrunt")
+    apply_unit("app")
     shop.commit()
     shop.write("app/terragrunt.hcl", "")
 
