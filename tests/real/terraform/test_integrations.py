@@ -42,14 +42,19 @@ output "url" {
   sensitive = true
 }
 """
-SECURITY_GROUP = """\
+WRITTEN_PROVIDER = """\
 provider "aws" {
+  alias                       = "other"
+  retry_mode                  = "adaptive"
   region                      = "us-east-1"
   access_key                  = "canary-Ak27-access"
   secret_key                  = "canary-Sk93-secret"
   skip_credentials_validation = true
+  skip_metadata_api_check     = true
   skip_requesting_account_id  = true
 }
+"""
+SECURITY_GROUP = """\
 resource "aws_security_group" "bastion" {
   ingress {
     from_port   = 22
@@ -80,24 +85,6 @@ def scan(saved: Path, checkov: Path) -> subprocess.CompletedProcess[str]:
 
 def list_files(directory: Path) -> set[str]:
     return {path.name for path in directory.iterdir()}
-
-
-def test_checkov_finds_an_open_security_group(
-    shop: StackRepository, tool: Path, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch
-) -> None:
-    monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(install_providers(["aws"])))
-    shop.write("foretell.yaml", STACKS % ("TF_CLI_CONFIG_FILE", "prod"))
-    shop.write("infra/setup.tf", format_requirements(["aws"]) + format_backend(shop))
-    shop.commit()
-    shop.write("infra/main.tf", SECURITY_GROUP)
-
-    plan("--terraform-json", str(saved))
-
-    assert_absent("canary", (saved / "infra+prod+infra.foretell.json").read_text())
-    process = scan(saved, real_tool("checkov"))
-    assert process.returncode
-    assert "CKV_AWS_24" in process.stdout  # SSH is open to the internet
-    assert "FAILED for resource: aws_security_group.bastion" in process.stdout
 
 
 def format_backend(repository: StackRepository, name: str = "infra") -> str:
@@ -134,7 +121,7 @@ def test_only_a_planned_stack_has_a_file_and_the_recipe_fails_without_one(
     saved.mkdir()
     for name in (database, dns, "mine.json"):
         (saved / name).write_text("{}")
-    repository.apply(tool, "dev")
+    repository.apply(tool, "dev", ["network"])
     repository.write("live/dev/database/broken.tf", "resource {")
     repository.replace(NETWORK_MODULE, '"first"', '"second"')
 
@@ -300,6 +287,115 @@ def test_a_saved_plan_lacks_the_outputs_of_other_states(
     assert "the-shared-network" in text
 
 
+GENERATE_BLOCK = """\
+generate "NAME" {
+  path      = "PATH"
+  if_exists = "overwrite"
+  contents  = <<EOF
+provider "aws" {
+  region                      = "us-east-1"
+  access_key                  = "a"
+  secret_key                  = "b"
+  skip_credentials_validation = true
+  skip_metadata_api_check     = true
+  skip_requesting_account_id  = true
+  endpoints { sqs = "http://localhost/${replace(local.NAME, " ", "")}" }
+  ignore_tags { keys = ["${local.NAME}", "0.0.0.0/0"] }
+  MORE
+}
+EOF
+}
+"""
+REGION = {"constant_value": "us-east-1"}
+PlanUnit = Callable[[dict[str, str]], Any]
+
+
+def read_secrets(*names: str) -> str:
+    """Return locals with different secrets, so that masking one of them can't hide another."""
+    command = 'run_cmd("--terragrunt-quiet", "printf", "%s%s", "can", "ary for the NAME")'
+    lines = "".join(f"{name} = {command.replace('NAME', name)}\n" for name in names)
+    return f"locals {{\n{lines}}}\n"
+
+
+def generate_provider(name: str, path: str, more: str = "") -> str:
+    """Return a `generate` block that fills in the local `name`."""
+    return GENERATE_BLOCK.replace("NAME", name).replace("PATH", path).replace("MORE", more)
+
+
+@pytest.fixture
+def plan_unit(
+    shop: StackRepository, tool: Path, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch
+) -> PlanUnit:
+    """Return a function that plans a new unit, and returns its saved plan, checked for secrets."""
+    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
+    monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(install_providers(["aws"])))
+    shop.commit({"foretell.yaml": STACKS % ("TF_CLI_CONFIG_FILE", "prod")})
+
+    def plan_unit(files: dict[str, str]) -> Any:
+        shop.write("infra/setup.tf", format_requirements(["aws"]) + format_backend(shop))
+        for name, content in files.items():
+            shop.write(name, content)
+
+        plan("--terraform-json", str(saved))
+
+        text = (saved / "infra+prod+infra.foretell.json").read_text()
+        assert_absent("canary", text)
+        document = json.loads(text)
+        written = document["configuration"]["provider_config"]["aws.other"]
+        assert written["expressions"]["retry_mode"] == {"constant_value": "adaptive"}
+        return document
+
+    return plan_unit
+
+
+def test_generated_providers_are_masked_and_checkov_finds_an_open_security_group(
+    plan_unit: PlanUnit, saved: Path, real_tool: RealTool
+) -> None:
+    secret_key = 'default_tags { tags = { "${local.child}" = 1 } }'
+    blocks = (
+        read_secrets("role", "absolute", "child"),
+        generate_provider("role", "role.tf", 'alias = "role"'),
+        generate_provider("absolute", "${get_terragrunt_dir()}/absolute.tf", 'alias = "absolute"'),
+        generate_provider("child", "child/provider.tf", secret_key),
+    )
+    group = SECURITY_GROUP.replace("{", "{\n  provider = aws.role", 1)
+
+    document = plan_unit(
+        {
+            "infra/terragrunt.hcl": "".join(blocks),
+            "infra/main.tf": WRITTEN_PROVIDER + group + 'module "child" { source = "./child" }',
+            "infra/child/main.tf": format_requirements(["aws"]) + 'data "aws_partition" "a" {}',
+        }
+    )
+
+    providers = document["configuration"]["provider_config"]
+    for name in ("aws.role", "aws.absolute", "module.child:aws"):
+        assert providers[name]["expressions"]["region"] == REGION
+    process = scan(saved, real_tool("checkov"))
+    assert process.returncode
+    assert "CKV_AWS_24" in process.stdout  # SSH is open to the internet
+    assert "FAILED for resource: aws_security_group.bastion" in process.stdout
+
+
+def test_a_provider_from_the_attribute_generate_is_masked_without_hiding_an_open_range(
+    plan_unit: PlanUnit,
+) -> None:
+    config = 'locals { common = read_terragrunt_config("../common.hcl") }\n'
+
+    document = plan_unit(
+        {
+            "common.hcl": read_secrets("role") + generate_provider("role", "role.tf"),
+            "infra/terragrunt.hcl": config + "generate = local.common.generate\n",
+            "infra/main.tf": WRITTEN_PROVIDER + SECURITY_GROUP,
+        }
+    )
+
+    assert document["configuration"]["provider_config"]["aws"]["expressions"]["region"] == REGION
+    (group,) = document["planned_values"]["root_module"]["resources"]
+    (rule,) = group["values"]["ingress"]
+    assert (rule["cidr_blocks"], rule["from_port"], rule["to_port"]) == (["0.0.0.0/0"], 22, 22)
+
+
 GENERATED_PROVIDER = """\
 locals { id = run_cmd("--terragrunt-quiet", "printf", "%s%s", "can", "ary for the role") }
 generate "provider" {
@@ -318,41 +414,6 @@ provider "aws" {
 EOF
 }
 """
-
-
-@pytest.mark.parametrize(
-    "config",
-    [
-        GENERATED_PROVIDER,
-        'locals { common = read_terragrunt_config("../common.hcl") }\n'
-        "generate = local.common.generate\n",
-        GENERATED_PROVIDER.replace('"provider.tf"', '"${get_terragrunt_dir()}/provider.tf"'),
-    ],
-    ids=["block", "attribute", "absolute path"],
-)
-@pytest.mark.usefixtures("tool")
-def test_a_generated_provider_is_masked_without_blinding_checkov(
-    shop: StackRepository, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch, config: str
-) -> None:
-    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
-    monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(install_providers(["aws"])))
-    shop.write("foretell.yaml", STACKS % ("TF_CLI_CONFIG_FILE", "prod"))
-    shop.write("common.hcl", GENERATED_PROVIDER)
-    shop.write("infra/terragrunt.hcl", config)
-    shop.write("infra/setup.tf", format_requirements(["aws"]) + format_backend(shop))
-    shop.commit()
-    provider, start, group = SECURITY_GROUP.partition("resource ")
-    by_hand = provider.replace("{", '{\n  alias = "other"\n  retry_mode = "adaptive"', 1)
-    shop.write("infra/main.tf", by_hand + start + group)
-
-    plan("--terraform-json", str(saved))
-
-    text = (saved / "infra+prod+infra.foretell.json").read_text()
-    assert_absent("canary", text)
-    providers = json.loads(text)["configuration"]["provider_config"]
-    assert providers["aws"]["expressions"]["region"] == {"constant_value": "us-east-1"}
-    assert providers["aws.other"]["expressions"]["retry_mode"] == {"constant_value": "adaptive"}
-    assert "CKV_AWS_24" in scan(saved, real_tool("checkov")).stdout
 
 
 @pytest.mark.usefixtures("tool")
