@@ -237,16 +237,6 @@ check "c" {
     assert "n is not two" in str(get_result(outcome).diff)
 
 
-@OPENTOFU_ONLY
-async def test_no_changes_agrees_with_the_tool(harness: TerraformHarness) -> None:
-    harness.apply(resource_block(body='input = "x"'))
-    outcome = await harness.plan(resource_block(body='input = "x"'))
-    assert get_result(outcome).has_changes is False
-    assert get_result(outcome).resources == ()
-    assert outcome.message == ""
-    assert get_result(outcome).content_hash == EMPTY_HASH
-
-
 @pytest.mark.parametrize("harness", ["terraform"], indirect=True)
 async def test_two_thousand_resources_are_planned(harness: TerraformHarness) -> None:
     outcome = await harness.plan(resource_block(body="count = 2000\n  input = count.index"))
@@ -282,16 +272,6 @@ async def test_a_new_workspace_is_planned_but_not_created(harness: TerraformHarn
     assert not (harness.directory / "state").exists()
 
 
-@OPENTOFU_ONLY
-async def test_each_workspace_has_its_own_state(harness: TerraformHarness) -> None:
-    harness.apply(resource_block())
-    directory = harness.directory / "applied"
-    assert harness.run_tool("workspace", "new", "eu", cwd=directory) == 0
-    assert get_result(await harness.plan(resource_block())).has_changes is False
-    ((_, action, _),) = list_changes(await harness.plan(resource_block(), workspace="eu"))
-    assert action == "add"
-
-
 async def test_a_plan_ignores_locks_and_creates_none(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     lock = harness.state.with_name(f".{harness.state.name}.lock.info")
@@ -309,12 +289,22 @@ async def test_a_plan_ignores_locks_and_creates_none(harness: TerraformHarness) 
 
 
 @OPENTOFU_ONLY
-async def test_another_backend_needs_no_reconfiguring(harness: TerraformHarness) -> None:
-    harness.apply(resource_block())
-    assert get_result(await harness.plan(resource_block())).has_changes is False
-    other = {"path": str(harness.directory / "other.tfstate")}
-    assert get_result(await harness.plan(resource_block(), backendConfig=other)).has_changes is True
-    assert get_result(await harness.plan(resource_block())).has_changes is False
+async def test_each_backend_and_workspace_has_its_own_state(harness: TerraformHarness) -> None:
+    text = resource_block(body='input = "x"')
+    harness.apply(text)
+    assert harness.run_tool("workspace", "new", "eu", cwd=harness.directory / "applied") == 0
+
+    outcome = await harness.plan(text)
+    assert get_result(outcome).has_changes is False
+    assert get_result(outcome).resources == ()
+    assert outcome.message == ""
+    assert get_result(outcome).content_hash == EMPTY_HASH
+
+    ((_, action, _),) = list_changes(await harness.plan(text, workspace="eu"))
+    assert action == "add"
+    other = {"path": str(harness.directory / "other.tfstate")}  # needs no reconfiguring
+    assert get_result(await harness.plan(text, backendConfig=other)).has_changes is True
+    assert get_result(await harness.plan(text)).has_changes is False
 
 
 async def test_values_of_a_backend_config_are_literal(harness: TerraformHarness) -> None:

@@ -170,7 +170,7 @@ def test_a_refusal_says_why_it_cannot_list_differences(foretell: Foretell, monke
 
 @OPENTOFU_ONLY
 def test_a_failed_plan_masks_a_variable_that_its_error_wraps(
-    foretell: Foretell, monkeypatch
+    foretell: Foretell, monkeypatch, capfd
 ) -> None:
     monkeypatch.setenv("TF_VAR_seat", " ".join(["quiet harbor Lantern7"] * 6))
     Path("foretell.yaml").write_text(INVENTORY.replace("TF_VAR_password", "TF_VAR_seat"))
@@ -178,20 +178,12 @@ def test_a_failed_plan_masks_a_variable_that_its_error_wraps(
     run_shell(f"git init -q; git add .; {commit} infra")
     MODULE.write_text('variable "seat" {}\nlocals { size = tonumber(var.seat) }\n')
 
-    report = run_shell("foretell plan --base HEAD 2>&1", 1)
+    assert run(["plan", "--base", "HEAD"]) == 1
 
+    report = "".join(capfd.readouterr())
+    assert_no_secret(report)
     assert "cannot convert" in report
     assert "harbor" not in report
-
-
-@OPENTOFU_ONLY
-def test_an_empty_plan_logs_only_its_steps(foretell: Foretell) -> None:
-    foretell(f"apply infra --expect-plan {hash_plan(foretell)}")
-
-    log = foretell(f"apply infra --expect-plan {EMPTY_HASH}")
-
-    assert "Applying" not in log
-    assert "debug" not in log
 
 
 @OPENTOFU_ONLY
@@ -263,7 +255,11 @@ def test_a_wrapper_that_hides_exit_code_2_does_not_hide_changes(foretell: Forete
     output = foretell(f"{command} {hash_plan(foretell)}")
     assert "1 added" in output
     assert "Running apply" in output
-    assert "Running apply" not in foretell(f"{command} {EMPTY_HASH}")
+
+    log = foretell(f"{command} {EMPTY_HASH}")  # an empty plan logs only its steps
+    assert "Running apply" not in log
+    assert "Applying" not in log
+    assert "debug" not in log
 
 
 def test_errors_do_not_quote_variables_files(foretell: Foretell) -> None:

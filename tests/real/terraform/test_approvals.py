@@ -216,6 +216,10 @@ def test_a_denied_plan_has_no_approval_and_apply_evaluates_the_rules(repo: Repos
     repo.commit({"foretell.yaml": unlisted + re.sub(" *selector.*\n", "", POLICY)})
     assert "denied by no evil" in repo.refuse(plan_hash)
 
+    invalid = 'workspace: "{{ resource.metadata.missing }}"'
+    repo.commit({"foretell.yaml": INVENTORY % invalid + POLICY})
+    assert "no evil" in repo.refuse(plan_hash)
+
 
 def test_apply_uses_the_rules_of_the_target_that_it_applies(repo: Repository) -> None:
     key = f'backendConfig: {{path: "{repo.states}/{{{{ environment.name }}}}"}}'
@@ -230,9 +234,11 @@ def test_apply_uses_the_rules_of_the_target_that_it_applies(repo: Repository) ->
 
 
 def test_a_value_that_is_known_only_after_apply_cannot_change(repo: Repository) -> None:
-    suffix = '${var.a}${module.m.b}${file("../data/c")}${file("link")}'
+    # The approval misses this file, so Terraform must not be able to read it.
+    hidden_path = 'try(file(base64decode("Li4vc2VjcmV0")), "missing")'  # ../secret
+    suffix = '${var.a}${module.m.b}${file("../data/c")}${file("link")}' + f"-${{{hidden_path}}}"
     code = 'variable "a" { default = "good" }\nmodule "m" { source = "../modules/m" }\n'
-    repo.write({"linked": "good", ".gitignore": "ignored*"})
+    repo.write({"linked": "good", "secret": "good", ".gitignore": "ignored*"})
     Path("infra/link").symlink_to("../linked")
     module = 'output "b" { value = "good" }'
     reviewed = repo.commit(
@@ -252,22 +258,15 @@ def test_a_value_that_is_known_only_after_apply_cannot_change(repo: Repository) 
         repo.git("reset", "--hard", reviewed)
         repo.git("clean", "--force")
 
-    repo.commit({"README.md": "unrelated", "data/other": "unrelated"})
+    repo.commit({"README.md": "unrelated", "data/other": "unrelated", "secret": "evil"})
     repo.write({"infra/ignored.auto.tfvars": 'a = "evil"', "infra/ignored_override.tf": "{"})
     assert "Leaving out what git ignores: ignored.auto.tfvars" in repo.apply(plan_hash)
-    assert "goodgoodgoodgood" in repo.read_states()
+    assert "goodgoodgoodgood-missing" in repo.read_states()
 
 
-def test_terraform_cannot_read_a_file_that_the_approval_misses(repo: Repository) -> None:
-    hidden_path = 'try(file(base64decode("Li4vc2VjcmV0")), "missing")'  # ../secret
-    repo.commit({"infra/main.tf": LATE_VALUE % f"${{{hidden_path}}}", "secret": "good"})
-    plan_hash = repo.approve()
-    repo.commit({"secret": "evil"})
-    repo.apply(plan_hash)
-    assert "-missing" in repo.read_states()
-
-
-def test_changed_code_does_not_even_get_planned(repo: Repository) -> None:
+def test_changed_code_is_not_planned_and_a_forged_fingerprint_hides_no_difference(
+    repo: Repository,
+) -> None:
     repo.commit({"infra/main.tf": resource("1")})
     plan_hash = repo.plan()["agents"][0]["results"][0]["approval"]
     repo.commit({"infra/new.tf": 'data "external" "a" {}', "infra/.terraform.lock.hcl": ""})
@@ -275,10 +274,7 @@ def test_changed_code_does_not_even_get_planned(repo: Repository) -> None:
     assert "  file infra/.terraform.lock.hcl: added\n  file infra/new.tf: added\n" in refusal
     assert "Running" not in refusal
 
-
-def test_a_forged_fingerprint_does_not_shorten_the_differences(repo: Repository) -> None:
-    repo.commit({"infra/main.tf": resource("1")})
-    plan_hash = repo.plan()["agents"][0]["results"][0]["approval"]
+    repo.git("reset", "--hard", "HEAD^")
     (file,) = Path(os.environ["FORETELL_CACHE_DIR"]).glob("fingerprints/*")
     file.write_text(json.dumps({**json.loads(file.read_text()), "scope": {}}))
     repo.commit({"infra/main.tf": resource("2")})
@@ -386,8 +382,10 @@ def test_without_isolation_plan_and_apply_warn(repo: Repository, monkeypatch) ->
     for module in (plan_environment, approved):
         monkeypatch.setattr(module, "can_isolate", cannot_isolate)
     repo.commit({"infra/main.tf": resource("1")})
-    assert "can't isolate Terraform" in str(repo.plan()["agents"][0]["notes"])
-    assert "warning: this machine can't isolate Terraform" in repo.apply(repo.approve())
+    (agent,) = repo.plan()["agents"]
+    assert "can't isolate Terraform" in str(agent["notes"])
+    log = repo.apply(agent["results"][0]["contentHash"])
+    assert "warning: this machine can't isolate Terraform" in log
 
 
 def test_the_gitlab_component_keeps_terraform_from_the_secrets(repo: Repository) -> None:
@@ -427,15 +425,6 @@ def test_a_rule_that_fails_to_evaluate_blocks_the_apply(repo: Repository) -> Non
 
     assert "conflict failed to evaluate" in refusal
     assert "no evil" not in refusal
-
-
-def test_an_invalid_agent_config_does_not_escape_the_rules(repo: Repository) -> None:
-    repo.commit({"infra/main.tf": resource('"evil"')})
-    plan_hash = repo.approve()
-    invalid = 'workspace: "{{ resource.metadata.missing }}"'
-    repo.commit({"foretell.yaml": INVENTORY % invalid + POLICY})
-
-    assert "no evil" in repo.refuse(plan_hash)
 
 
 def test_apply_rejects_a_missing_or_outside_inventory(repo: Repository) -> None:

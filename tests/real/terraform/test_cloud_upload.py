@@ -150,8 +150,14 @@ def describe_entries(archive: bytes) -> dict[str, str]:
     return entries
 
 
+@pytest.fixture(scope="module")
+def data_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Share the result of `init`, which only records the empty `cloud` block."""
+    return tmp_path_factory.mktemp("terraform") / "data"
+
+
 async def upload_with_terraform(
-    terraform: Path, directory: Path, working_directory: str, home: Path
+    terraform: Path, directory: Path, working_directory: str, *, home: Path, data_dir: Path
 ) -> bytes:
     """Return the archive that `terraform plan` uploads from `directory`."""
     cloud = FakeTerraformCloud(SystemClock(), {TOKEN: Access.ADMIN})
@@ -169,12 +175,12 @@ async def upload_with_terraform(
         environment = {
             "HOME": str(home),
             "CHECKPOINT_DISABLE": "1",
-            "TF_DATA_DIR": str(home / "data"),
+            "TF_DATA_DIR": str(data_dir),
             "TF_CLOUD_HOSTNAME": host,
             "TF_CLOUD_ORGANIZATION": "acme",
             "TF_WORKSPACE": "web",
         }
-        for command in ("init", "plan"):
+        for command in ("plan",) if data_dir.exists() else ("init", "plan"):
             process = await asyncio.to_thread(
                 subprocess.run,
                 [terraform, command, "-input=false", "-no-color"],
@@ -192,7 +198,7 @@ async def upload_with_terraform(
 
 @pytest.mark.parametrize("layout", LAYOUTS.values(), ids=LAYOUTS)
 async def test_the_upload_equals_that_of_terraform(
-    real_tool: Callable[[str], Path], tmp_path: Path, layout: Layout
+    real_tool: Callable[[str], Path], tmp_path: Path, data_dir: Path, layout: Layout
 ) -> None:
     terraform = real_tool("terraform")
     async with open_terraform_cloud(tmp_path) as harness:
@@ -200,7 +206,11 @@ async def test_the_upload_equals_that_of_terraform(
         write_layout(harness.repository, layout)
         harness.sha = commit(harness.repository)
         expected = await upload_with_terraform(
-            terraform, harness.repository / layout.path, layout.working_directory, home=tmp_path
+            terraform,
+            harness.repository / layout.path,
+            layout.working_directory,
+            home=tmp_path,
+            data_dir=data_dir,
         )
 
         harness.workspace.working_directory = layout.working_directory

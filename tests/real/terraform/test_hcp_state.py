@@ -22,6 +22,7 @@ discovery:
       jobAgentConfig: {planKey: {env: PLAN_KEY}, env: [SSL_CERT_FILE, TF_CLI_CONFIG_FILE], MORE}
 """
 NAMED = 'organization = "acme"\nworkspaces { name = "app-dev" }'
+REMOTE_RUNS = "the execution mode local: use an agent of type terraform-cloud"
 
 
 @dataclass
@@ -71,14 +72,20 @@ def hcp(units: Units, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterat
         yield hcp
 
 
-@pytest.mark.parametrize("block", ["cloud", 'backend "remote"'])
-@pytest.mark.parametrize("tool", ["tofu", "terraform"], indirect=True)
-def test_a_local_workspace_is_planned_and_applied(tool: Path, hcp: Hcp, block: str) -> None:
+# Other tests of this file have the two other pairs.
+@pytest.mark.parametrize(
+    ("tool", "block"), [("terraform", "cloud"), ("tofu", 'backend "remote"')], indirect=["tool"]
+)
+def test_a_local_workspace_is_planned_applied_and_then_detected(
+    tool: Path, hcp: Hcp, block: str
+) -> None:
     hcp.write(block)
 
     assert "1 added" in hcp.apply(hcp.plan(), "--bin", str(tool))
 
     assert json.loads(hcp.workspace.state)["resources"]
+    hcp.units.replace("foretell.yaml", "  stacks: {paths: {live/*/*: [default]}}\n", "")
+    hcp.units.commit()
     hcp.units.replace("live/dev/app/main.tf", 'default = ""', 'default = "new"')
     assert "1 changed" in hcp.apply(hcp.plan(), "--bin", str(tool))
 
@@ -114,12 +121,14 @@ def test_the_config_can_repeat_the_name_of_the_workspace(
     assert "1 added" in hcp.apply(targets)
 
 
-def test_a_backend_file_can_name_the_workspace(hcp: Hcp) -> None:
+@pytest.mark.parametrize("tool", ["terraform"], indirect=True)
+def test_a_backend_file_can_name_the_workspace(tool: Path, hcp: Hcp) -> None:
     hcp.configure("backendFiles: [dev.tfbackend]")
     hcp.write('backend "remote"', settings="")
     hcp.units.write("live/dev/app/dev.tfbackend", NAMED)
 
-    assert "1 added" in hcp.apply(hcp.plan(), "--backend-config", "dev.tfbackend")
+    options = "--bin", str(tool), "--backend-config", "dev.tfbackend"
+    assert "1 added" in hcp.apply(hcp.plan(), *options)
 
 
 def write_unit(hcp: Hcp) -> None:
@@ -134,17 +143,6 @@ def test_a_unit_can_generate_the_cloud_block(hcp: Hcp) -> None:
     assert "1 added" in hcp.apply(hcp.plan())
 
 
-@pytest.mark.parametrize("mode", ["remote", "agent"])
-def test_a_workspace_with_remote_runs_is_refused(hcp: Hcp, mode: str) -> None:
-    hcp.write()
-    targets = hcp.plan()
-    hcp.workspace.execution_mode = mode
-
-    assert "use an agent of type terraform-cloud" in hcp.apply(targets)
-    hcp.units.write("live/dev/app/more.tf", "")
-    assert "use an agent of type terraform-cloud" in (hcp.plan())["dev/app"]["message"]
-
-
 @pytest.mark.parametrize("write", [Hcp.write, write_unit])
 def test_a_missing_workspace_is_not_created(hcp: Hcp, write: Callable[[Hcp], None]) -> None:
     hcp.server.state.organizations["acme"].workspaces.clear()
@@ -153,7 +151,9 @@ def test_a_missing_workspace_is_not_created(hcp: Hcp, write: Callable[[Hcp], Non
     assert "acme/app-dev doesn't exist" in (hcp.plan())["dev/app"]["message"]
 
 
-def test_an_approval_is_for_one_organization(hcp: Hcp, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_approval_is_for_one_organization_and_remote_runs_are_refused(
+    hcp: Hcp, monkeypatch: pytest.MonkeyPatch
+) -> None:
     hcp.add_workspace("other", "app-dev")
     hcp.units.replace("foretell.yaml", "env: [", "env: [TF_CLOUD_ORGANIZATION, ")
     hcp.units.commit()
@@ -164,13 +164,22 @@ def test_an_approval_is_for_one_organization(hcp: Hcp, monkeypatch: pytest.Monke
     monkeypatch.setenv("TF_CLOUD_ORGANIZATION", "other")
     assert "Nothing was applied" in hcp.apply(targets)
     monkeypatch.setenv("TF_CLOUD_ORGANIZATION", "acme")
+
+    for mode in ("remote", "agent"):
+        hcp.workspace.execution_mode = mode
+        assert REMOTE_RUNS in hcp.apply(targets)
+        hcp.units.git("reset", "-q", "--soft", "HEAD~")
+        assert REMOTE_RUNS in hcp.plan()["dev/app"]["message"]
+    hcp.workspace.execution_mode = "local"
     assert "1 added" in hcp.apply(targets)
 
 
 def test_a_reader_is_planned_with_the_new_outputs(hcp: Hcp) -> None:
     hcp.write()
     hcp.units.write("live/dev/app/out.tf", 'output "v" { value = "first" }\n')
-    hcp.apply(hcp.plan())
+    state = {"version": 4, "serial": 1, "lineage": "a", "terraform_version": "1.6.0"}
+    outputs = {"v": {"value": "first", "type": "string"}}
+    hcp.workspace.state = json.dumps({**state, "outputs": outputs}).encode()
     hcp.add_workspace("acme", "reader")
     hcp.write(settings=NAMED.replace("app-dev", "reader"), name="reader")
     config = f'hostname = "{hcp.host}", organization = "acme", workspaces = {{ name = "app-dev" }}'
@@ -185,16 +194,6 @@ def test_a_reader_is_planned_with_the_new_outputs(hcp: Hcp) -> None:
     reader = (hcp.plan())["dev/reader"]
 
     assert "second" in str(reader["diff"]), reader["message"]
-
-
-def test_a_stack_with_only_a_cloud_block_is_detected(hcp: Hcp) -> None:
-    hcp.write()
-    hcp.apply(hcp.plan())
-    hcp.units.replace("foretell.yaml", "  stacks: {paths: {live/*/*: [default]}}\n", "")
-    hcp.units.commit()
-    hcp.units.replace("live/dev/app/main.tf", 'default = ""', 'default = "new"')
-
-    assert hcp.plan()["dev/app"]["hasChanges"]
 
 
 def test_a_token_is_not_sent_to_another_host(hcp: Hcp, tmp_path: Path) -> None:

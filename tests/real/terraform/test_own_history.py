@@ -23,25 +23,25 @@ def release(units: Units) -> str:
     return commit
 
 
-def add_unit(units: Units, source: str, config: str = INCLUDE) -> None:
-    units.add_unit("x", f'{config}terraform {{\n  source = "{source}"\n}}\n', module="")
+def add_unit(units: Units, source: str, config: str = INCLUDE, name: str = "x") -> None:
+    units.add_unit(name, f'{config}terraform {{\n  source = "{source}"\n}}\n', module="")
 
 
-@pytest.mark.parametrize(
-    "source",
-    [
-        "git::../../..//modules/x?ref=COMMIT",
-        "git::${get_repo_root()}/.git//modules/x?ref=stable",
-        "git::file://${get_repo_root()}//modules/x?depth=1&ref=v1",
-    ],
-)
-def test_a_pinned_unit_ignores_later_edits_of_its_module(units: Units, source: str) -> None:
-    add_unit(units, source.replace("COMMIT", release(units)[:12]))
+def test_a_pinned_unit_ignores_later_edits_of_its_module(units: Units) -> None:
+    commit = release(units)
+    sources = {
+        "commit": f"git::../../..//modules/x?ref={commit[:12]}",
+        "branch": "git::${get_repo_root()}/.git//modules/x?ref=stable",
+        "shallow": "git::file://${get_repo_root()}//modules/x?depth=1&ref=v1",
+    }
+    for name, source in sources.items():
+        add_unit(units, source, name=name)
 
     targets = units.plan()
 
-    assert "first" in str(targets["dev/x"]["diff"]), targets["dev/x"]["message"]
-    assert "1 added" in units.apply_target("dev/x", targets)
+    for name in ("dev/commit", "dev/branch", "dev/shallow"):
+        assert "first" in str(targets[name]["diff"]), targets[name]["message"]
+        assert "1 added" in units.apply_target(name, targets)
     units.replace(MODULE, "second", "third")
     assert units.plan() == {}
 
@@ -58,9 +58,13 @@ def test_a_source_without_a_ref_follows_the_planned_files(units: Units) -> None:
     assert "1 added" in units.apply_target("dev/x", targets)
 
 
-def test_a_moved_tag_voids_the_approval(units: Units) -> None:
+def test_an_upstream_can_be_pinned_and_a_moved_tag_voids_its_approval(units: Units) -> None:
+    units.write("modules/x/state.tf", 'terraform {\n  backend "local" {}\n}\n')
     commit = release(units)
-    add_unit(units, "git::../../..//modules/x?ref=v1")
+    # Without `remote_state`, Terragrunt downloads an upstream's source to read its outputs.
+    backend = f'terraform {{\n  backend "local" {{ path = "{units.states}/x" }}\n}}\n'
+    units.write("live/dev/x/state_override.tf", backend)
+    add_unit(units, "git::../../..//modules/x?ref=v1", config="")
     targets = units.plan()
     units.git("checkout", "-q", commit)
     units.commit({"modules/x/setup.sh": "changed"})
@@ -69,15 +73,8 @@ def test_a_moved_tag_voids_the_approval(units: Units) -> None:
 
     assert "terraform.source" in units.apply_target("dev/x", targets)
 
-
-def test_an_upstream_can_be_pinned(units: Units) -> None:
-    units.write("modules/x/state.tf", 'terraform {\n  backend "local" {}\n}\n')
-    release(units)
-    # Without `remote_state`, Terragrunt downloads an upstream's source to read its outputs.
-    backend = f'terraform {{\n  backend "local" {{ path = "{units.states}/x" }}\n}}\n'
-    units.write("live/dev/x/state_override.tf", backend)
-    add_unit(units, "git::../../..//modules/x?ref=v1", config="")
-    assert "1 added" in units.apply_target("dev/x", units.plan())
+    units.git("tag", "-fam", "Release", "v1", commit)
+    assert "1 added" in units.apply_target("dev/x", targets)
     dependency = 'dependency "x" { config_path = "../x" }\n'
     units.add_unit("reader", INCLUDE + dependency + "inputs = { note = dependency.x.outputs.v }\n")
 
@@ -101,24 +98,25 @@ def test_the_copy_has_no_other_history_and_no_config(units: Units) -> None:
     assert "origin" not in str(diff)
 
 
-@pytest.mark.parametrize(
-    ("ref", "expected"),
-    [
-        ("v1", "has no commit, tag or branch v1: fetch it"),
-        ("--upload-pack=x", "--upload-pack=x is not a commit, tag or branch"),
-        ('${get_env("REF", "v1")}', "cannot tell from the configuration"),
-    ],
-)
 def test_an_unusable_ref_is_explained(
-    units: Units, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ref: str, expected: str
+    units: Units, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    cases = {
+        "missing": ("v1", "has no commit, tag or branch v1: fetch it"),
+        "option": ("--upload-pack=x", "--upload-pack=x is not a commit, tag or branch"),
+        "unknown": ('${get_env("REF", "v1")}', "cannot tell from the configuration"),
+    }
     release(units)
     run_git(tmp_path, "clone", "--depth=1", f"file://{units.directory}", "shallow")
     units.directory = tmp_path / "shallow"
     monkeypatch.chdir(units.directory)
-    add_unit(units, f"git::../../..//modules/x?ref={ref}")
+    for name, (ref, _) in cases.items():
+        add_unit(units, f"git::../../..//modules/x?ref={ref}", name=name)
 
-    assert expected in units.plan()["dev/x"]["message"]
+    targets = units.plan()
+
+    for name, (_, expected) in cases.items():
+        assert expected in targets[f"dev/{name}"]["message"]
 
 
 def test_opentofu_can_pin_a_module_without_terragrunt(units: Units) -> None:

@@ -201,16 +201,6 @@ def test_an_error_names_the_line_but_not_its_values(pod: FakePod) -> None:
     assert "pear" not in pod.log
 
 
-def test_a_secret_that_only_the_plan_marks_is_masked_in_errors(pod: FakePod) -> None:
-    pod.write_inputs(word="unused")
-    failing = provisioner(f"echo {SECRET}; false")
-    pod.write_module(resource("a", f'input = sensitive("{SECRET}")\n{failing}'))
-    error = pod.run("apply", "--guard-deletes").error
-    assert error
-    assert (error.step, error.resources) == ("apply", (f"{DATA}.a",))
-    assert "echo (sensitive)" in error.tail
-
-
 def test_sigterm_interrupts_the_apply_and_keeps_the_state(pod: FakePod) -> None:
     interrupt = provisioner(f"kill {os.getpid()}; exec sleep 600")
     pod.write_module(resource("a") + resource("b", f"depends_on = [terraform_data.a]\n{interrupt}"))
@@ -270,7 +260,7 @@ def test_the_hash_covers_what_changes_and_nothing_else(pod: FakePod) -> None:
     assert hash_input(f"n = {large}") != hashes[0]
 
 
-def test_secrets_of_the_state_and_of_data_sources_are_masked_in_errors(pod: FakePod) -> None:
+def test_secrets_of_the_state_the_plan_and_data_sources_are_masked_in_errors(pod: FakePod) -> None:
     unchanged = resource("same", 'input = { a = [sensitive("pear"), "kiwi"] }')
     pod.write_module(unchanged + resource("a", 'input = sensitive("plum")'))
     pod.run("apply")
@@ -279,11 +269,14 @@ def test_secrets_of_the_state_and_of_data_sources_are_masked_in_errors(pod: Fake
       config = {{ path = "{pod.state}" }}
       defaults = {{ a = sensitive("mango") }}
     }}"""
-    failing = resource("b", provisioner("echo pear plum lime mango kiwi; false"))
+    pod.write_inputs(word="unused")  # now only the plan marks SECRET
+    command = provisioner(f"echo pear plum lime mango {SECRET} kiwi; false")
+    failing = resource("b", f'input = sensitive("{SECRET}")\n{command}')
     pod.write_module(unchanged + resource("a", 'input = sensitive("lime")') + failing + source)
     error = pod.run("apply", "--guard-deletes").error
     assert error
-    assert f"echo {'(sensitive) ' * 4}kiwi" in " ".join(error.tail.split())
+    assert (error.step, error.resources) == ("apply", (f"{DATA}.b",))
+    assert f"echo {'(sensitive) ' * 5}kiwi" in " ".join(error.tail.split())
 
 
 def test_providers_come_only_from_the_mirror(pod: FakePod) -> None:

@@ -22,7 +22,7 @@ def get_approval(target: dict[str, Any]) -> str:
     return approval
 
 
-def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_applied(
+def test_readers_get_the_same_approvals_if_named_and_after_their_upstreams_are_applied(
     repository: StackRepository, tool: Path, plan: Plan
 ) -> None:
     outputs = 'output "zones" { value = toset(["b", "a"]) }\noutput "spare" { value = null }\n'
@@ -51,6 +51,13 @@ def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_appl
     assert before["dev/database"]["message"] == (
         "reads the outputs `phrase`, `subnet` of live/dev/network, which will change"
     )
+
+    repository.git("reset", "-q", "--soft", "HEAD~")
+    named = plan("database/dev")  # its upstream is outside of that name
+    assert summarize(named) == {"dev/database": "replace no-op"}
+    assert get_approval(named["dev/database"]) == get_approval(before["dev/database"])
+    assert named["dev/database"]["message"] == before["dev/database"]["message"]
+
     repository.apply(tool, "dev", ["network"])
     after = plan("--deployment", "database", "--all")
     assert after["dev/database"]["message"].startswith("also planned on the base")
@@ -58,19 +65,6 @@ def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_appl
     repository.apply(tool, "dev", ["database"])
     after = plan("--deployment", "app", "--all")
     assert get_approval(after["dev/app"]) == get_approval(before["dev/app"])
-
-
-def test_a_named_stack_gets_the_planned_outputs_of_an_upstream_outside_the_name(
-    repository: StackRepository, tool: Path, plan: Plan
-) -> None:
-    repository.apply(tool, "dev")
-    repository.replace(NETWORK_MODULE, "10.0.1.0", "10.0.2.0")
-    whole = plan()["dev/database"]
-    repository.git("reset", "-q", "--soft", "HEAD~")
-    named = plan("database/dev")
-    assert summarize(named) == {"dev/database": "replace no-op"}
-    assert get_approval(named["dev/database"]) == get_approval(whole)
-    assert named["dev/database"]["message"] == whole["message"]
 
 
 def test_a_discovered_new_environment_is_planned_as_far_as_its_outputs_are_known(
@@ -158,6 +152,8 @@ def test_a_stack_keeps_its_upstream_if_its_deployment_is_planned_again_for_a_rev
         for path, text in claim(storage_class).items():
             repository.write(path, text)
 
+    repository.git("rm", "-rq", "live/dev/app", "live/dev/dns")
+    repository.replace("foretell.yaml", ", {name: app}, {name: dns}", "")
     inventory = yaml.safe_load((repository.directory / "foretell.yaml").read_text())
     inventory["jobAgents"].append({"name": "yaml", "type": "manifests", "config": {"path": "k8s"}})
     inventory["resources"].append({"identifier": "cluster"})
@@ -169,7 +165,7 @@ def test_a_stack_keeps_its_upstream_if_its_deployment_is_planned_again_for_a_rev
     for storage_class in ("a", "b"):
         write_claim(storage_class)
         repository.commit()
-    repository.apply(tool, "dev")
+    repository.apply(tool, "dev", ["network", "database"])
     write_claim("a")
     repository.replace(NETWORK_MODULE, "10.0.1.0", "10.0.2.0")
 

@@ -273,17 +273,20 @@ def test_errors_name_the_file_and_quote_no_code(units: Units) -> None:
         assert file in targets[f"dev/{directory}"]["message"]
 
 
-@pytest.mark.parametrize(
-    "call", ['get_env("STAGE", "sandbox")', 'run_cmd("sh", "-c", "echo $${STAGE:-sandbox}")']
-)
 def test_a_variable_that_a_unit_reads_has_to_be_passed(
-    units: Units, monkeypatch: pytest.MonkeyPatch, call: str
+    units: Units, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    units.add_unit("staged", f"{INCLUDE}inputs = {{ note = {call} }}\n")
+    calls = {
+        "function": 'get_env("STAGE", "sandbox")',
+        "command": 'run_cmd("sh", "-c", "echo $${STAGE:-sandbox}")',
+    }
+    for name, call in calls.items():
+        units.add_unit(name, f"{INCLUDE}inputs = {{ note = {call} }}\n")
     monkeypatch.setenv("STAGE", "prod")
-    target = units.plan()["dev/staged"]
-    assert target["hasChanges"] is None
-    assert "STAGE" in join_details(target, Reason.MISSING_SETTING)
+    targets = units.plan()
+    for target in (targets[f"dev/{name}"] for name in calls):
+        assert target["hasChanges"] is None
+        assert "STAGE" in join_details(target, Reason.MISSING_SETTING)
 
 
 def test_a_listed_unit_has_only_the_files_and_upstreams_of_its_environment(units: Units) -> None:

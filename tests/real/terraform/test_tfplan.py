@@ -22,33 +22,39 @@ SECRET = "S3cr3t-Value-42"
 
 
 @pytest.fixture(params=["tofu", "terraform"])
-def tool(request: pytest.FixtureRequest, real_tool: Callable[[str], Path]) -> str:
+def tool(
+    request: pytest.FixtureRequest,
+    real_tool: Callable[[str], Path],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> str:
+    """Return the tool, and enter an empty directory. Built-in resources need no `init` there."""
+    monkeypatch.chdir(tmp_path)
+    Path("cli.tfrc").write_text("disable_checkpoint = true\n")
+    monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(tmp_path / "cli.tfrc"))
     return str(real_tool(request.param))
 
 
-@pytest.fixture
-def run_plan(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, tool: str
-) -> Callable[..., tuple[int, ParsedPlan]]:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("TF_CLI_CONFIG_FILE", "/dev/null")
+def run_tool(tool: str, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+    return subprocess.run([tool, *arguments], stdin=subprocess.DEVNULL, capture_output=True)
 
-    def run_tool(*arguments: str) -> int:
-        quiet = subprocess.DEVNULL
-        return subprocess.run(
-            [tool, *arguments], stdin=quiet, stdout=quiet, stderr=quiet
-        ).returncode
 
-    def plan(
-        configuration: str, name: str, *options: str, apply: bool = False
-    ) -> tuple[int, ParsedPlan]:
-        Path("main.tf").write_text(configuration)
-        assert run_tool("init", "-input=false") == 0
-        code = run_tool("plan", "-input=false", "-detailed-exitcode", f"-out={name}", *options)
-        assert not apply or run_tool("apply", "-input=false", name) == 0
-        return code, read_plan(name, tool)
+def apply(tool: str, configuration: str) -> None:
+    Path("main.tf").write_text(configuration)
+    assert run_tool(tool, "apply", "-input=false", "-auto-approve").returncode == 0
 
-    return plan
+
+def save_plan(tool: str, configuration: str, *options: str) -> int:
+    """Write the file `plan`, and return the tool's exit code."""
+    Path("main.tf").write_text(configuration)
+    Path("plan").unlink(missing_ok=True)
+    arguments = "-input=false", "-detailed-exitcode", "-out=plan", *options
+    return run_tool(tool, "plan", *arguments).returncode
+
+
+def make_plan(tool: str, configuration: str, *options: str) -> ParsedPlan:
+    save_plan(tool, configuration, *options)
+    return read_plan("plan", tool)
 
 
 def output_block(value: str) -> str:
@@ -127,14 +133,17 @@ CASES = {
     indirect=["tool"],
 )
 def test_a_real_plan_has_the_right_verdict_and_shows_no_secret(
-    run_plan, tool: str, case: str, capsys: pytest.CaptureFixture[str]
+    tool: str, case: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before, after, code, verdict, counts = CASES[case]
-    run_plan(before, "first", apply=True)
-    assert run_plan(after, "second")[0] == code
+    if before:
+        apply(tool, before)
+    assert save_plan(tool, after) == code
+    Path("plan.json").write_bytes(run_tool(tool, "show", "-json", "plan").stdout)
     outputs = {}
     for format in ("json", "text", "markdown", "html"):
-        arguments = ["show", "second", "--bin", tool, "--detailed-exitcode", "-o", format]
+        file = "plan" if format == "json" else "plan.json"  # each read of `plan` runs the tool
+        arguments = ["show", file, "--bin", tool, "--detailed-exitcode", "-o", format]
         with pytest.raises(CommandExit) as caught:
             tfplan.app(args=arguments, standalone_mode=False)
         assert caught.value.code == code
@@ -145,12 +154,12 @@ def test_a_real_plan_has_the_right_verdict_and_shows_no_secret(
     assert {name: number for name, number in document["counts"].items() if number} == counts
 
 
-def test_a_targeted_plan_is_incomplete_for_every_tool(run_plan) -> None:
+def test_a_targeted_plan_is_incomplete_for_every_tool(tool: str) -> None:
     configuration = resource_block() + resource_block("b") + output_block("terraform_data.b.id")
-    verdict = classify_plan(run_plan(configuration, "part", "-target=terraform_data.a")[1])
+    verdict = classify_plan(make_plan(tool, configuration, "-target=terraform_data.a"))
     assert (verdict.incomplete_because, verdict.counts.create) == (("targeted",), 1)
-    run_plan(configuration, "all", apply=True)
-    verdict = classify_plan(run_plan(configuration, "part", "-target=terraform_data.a")[1])
+    apply(tool, configuration)
+    verdict = classify_plan(make_plan(tool, configuration, "-target=terraform_data.a"))
     assert (verdict.category, verdict.has_changes) == (PlanCategory.INCOMPLETE, None)
 
 
@@ -166,32 +175,32 @@ def test_a_targeted_plan_is_incomplete_for_every_tool(run_plan) -> None:
     ],
     indirect=["tool"],
 )
-def test_a_complete_plan_is_not_incomplete(run_plan, option: str) -> None:
+def test_a_complete_plan_is_not_incomplete(tool: str, option: str) -> None:
     configuration = (
         resource_block()
         + output_block("terraform_data.a.id")
         + output_block("null").replace('"o"', '"n"')
     )
-    assert classify_plan(run_plan(configuration, "none", option)[1]).incomplete_because == ()
-    run_plan(configuration, "all", apply=True)
-    assert classify_plan(run_plan(configuration, "some", option)[1]).incomplete_because == ()
+    assert classify_plan(make_plan(tool, configuration, option)).incomplete_because == ()
+    apply(tool, configuration)
+    assert classify_plan(make_plan(tool, configuration, option)).incomplete_because == ()
 
 
 CONFIGURATION = f'resource "terraform_data" "a" {{\n  input = sensitive("{SECRET}")\n}}\n'
 
 
-def test_the_same_change_has_the_same_hash(run_plan) -> None:
-    first, second = (run_plan(CONFIGURATION, name)[1] for name in ("one", "two"))
+def test_the_same_change_has_the_same_hash(tool: str) -> None:
+    first, second = (make_plan(tool, CONFIGURATION) for _ in range(2))
     assert hash_plan(first, KEY) == hash_plan(second, KEY)
     assert compare(first, second) == ()
 
 
 @pytest.mark.parametrize("tool", ["tofu"], indirect=True)
-def test_a_changing_value_is_named_by_its_path(run_plan) -> None:
-    run_plan(CONFIGURATION, "first", apply=True)
+def test_a_changing_value_is_named_by_its_path(tool: str) -> None:
+    apply(tool, CONFIGURATION)
     volatile = 'resource "terraform_data" "a" {\n  input = "%s"\n}\n'
-    first = run_plan(volatile % "1", "one")[1]
-    second = run_plan(volatile % "2", "two")[1]
+    first = make_plan(tool, volatile % "1")
+    second = make_plan(tool, volatile % "2")
     assert [(d.address, d.paths) for d in compare(first, second)] == [
         ("terraform_data.a", ("input",))
     ]
