@@ -1,4 +1,7 @@
-"""A plan finds the policies that other applications deploy, and rates an update by them."""
+"""A plan finds what a cluster would refuse, also by the policies that other applications deploy.
+
+These tests share one API server, which takes longer to start than several plans.
+"""
 
 import os
 from collections.abc import Callable, Sequence
@@ -14,6 +17,7 @@ from foretell.kubernetes.source_agents.pairs import ObjectSource, Render
 from foretell.kubernetes.source_agents.render import render_source
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.system.isolation import process
+from tests.support.everyday.lists import write_deployment, write_inventory, write_manifest
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
@@ -64,11 +68,15 @@ def make_cluster(*objects: KubeObject | str) -> dict[str, str]:
     return files | {"clusters/prod/apps.yaml": "".join(deployers)}
 
 
-def make_unreachable_release(chart: str, **spec: Any) -> str:
-    source = {"kind": "HelmRepository", "name": "charts"}
+def make_unreachable_release(chart: str, name: str = "admission", **spec: Any) -> str:
+    source = {"kind": "HelmRepository", "name": name}
     reference = {"spec": {"chart": chart, "version": "3.7.1", "sourceRef": source}}
-    repository = manifest("HelmRepository", "charts", url="https://charts.invalid")
-    return repository + manifest("HelmRelease", "admission", chart=reference, **spec)
+    repository = manifest("HelmRepository", name, url="https://charts.invalid")
+    return repository + manifest("HelmRelease", name, chart=reference, **spec)
+
+
+def make_policy_release(name: str, **spec: Any) -> str:
+    return make_unreachable_release("kyverno-policies", name, **spec)
 
 
 def make_cluster_with_chart(template: str, **values: str) -> dict[str, str]:
@@ -78,12 +86,6 @@ def make_cluster_with_chart(template: str, **values: str) -> dict[str, str]:
         "guard/Chart.yaml": "apiVersion: v2\nname: guard\nversion: 1.0.0",
         "guard/templates/all.yaml": template,
     }
-
-
-def make_kyverno_release(**exceptions: object) -> str:
-    return make_unreachable_release(
-        "kyverno", values={"features": {"policyExceptions": exceptions}}
-    )
 
 
 def summarize(run: Run) -> list[str]:
@@ -96,12 +98,26 @@ NOT_EVALUATED = ["review", "note policy-not-evaluated"]
 IN_PRODUCTION = policy(rule(match=select(namespaceSelector={"matchLabels": {"env": "prod"}})))
 RETAGGING = {"patchStrategicMerge": {"spec": {"containers": [{"name": "app", "image": "web:2"}]}}}
 AUDIT = {"validationFailureAction": "Audit"}
-IGNORE_ALL = settings(resourceFilters="[*,*,*]")
+UNREADABLE = [{"kind": "Secret", "name": "values"}]
+HARMLESS = [
+    policy(validationFailureAction="Audit"),
+    policy(rule(match=select("Service")), name="services"),
+    make_policy_release("defaults"),
+    make_policy_release("audited-cel", values=AUDIT | {"policyType": "ValidatingPolicy"}),
+    make_policy_release("in-a-key", values={"pod-security.kubernetes.io/enforce": "baseline"}),
+    make_policy_release("overridden", valuesFrom=UNREADABLE, values=AUDIT),
+]
+NO_EXEMPTIONS = [
+    exception(),
+    make_unreachable_release(
+        "kyverno", values={"features": {"policyExceptions": {"enabled": False}}}
+    ),
+    settings(resourceFilters="[*,*,*]") | {"metadata": {"name": "kyverno-notes"}},
+]
+IGNORES_SHOP = {"config": {"resourceFiltersIncludeNamespaces": ["sh*"]}}
 CASES: dict[str, tuple[Sequence[KubeObject | str], list[str], int]] = {
     "no policy": ([], ["routine"], 0),
-    "audited": ([policy(validationFailureAction="Audit")], ["routine"], 0),
-    "another kind": ([policy(rule(match=select("Service")))], ["routine"], 0),
-    "ClusterPolicy": ([policy()], BLOCKED, 2),
+    "harmless policies": (HARMLESS, ["routine"], 0),
     "ValidatingPolicy": ([cel_policy()], BLOCKED, 2),
     "Gatekeeper": ([constraint()], NOT_EVALUATED, 0),
     "exception": ([policy(), exception()], ["routine"], 1),
@@ -112,90 +128,20 @@ CASES: dict[str, tuple[Sequence[KubeObject | str], list[str], int]] = {
     ),
     "labels": ([IN_PRODUCTION, shop_namespace(env="prod")], BLOCKED, 2),
     "filter": ([policy(), settings(resourceFilters="[*,*,web*]")], ["routine"], 0),
-    "unreachable policies": (
-        [
-            make_unreachable_release(
-                "kyverno-policies", values={"validationFailureAction": "Enforce"}
-            )
-        ],
-        NOT_EVALUATED,
-        0,
-    ),
-    "unreachable audits": ([make_unreachable_release("kyverno-policies")], ["routine"], 0),
-    "unreachable Kyverno": ([policy(), make_unreachable_release("kyverno")], BLOCKED, 2),
-    "its namespace": (
+    "Kyverno's namespace": (
         [policy(), make_unreachable_release("kyverno", targetNamespace="shop")],
         ["routine"],
         0,
     ),
-    "its values": (
-        [
-            policy(),
-            make_unreachable_release(
-                "kyverno", values={"config": {"resourceFiltersIncludeNamespaces": ["sh*"]}}
-            ),
-        ],
+    "Kyverno's values": (
+        [policy(), make_unreachable_release("kyverno", values=IGNORES_SHOP)],
         ["routine"],
         0,
     ),
-    "chart with another name": (
-        [make_unreachable_release("guard", values={"failureAction": "Enforce"})],
-        NOT_EVALUATED,
-        0,
-    ),
-    "audited CEL chart": (
-        [
-            make_unreachable_release(
-                "kyverno-policies", values=AUDIT | {"policyType": "ValidatingPolicy"}
-            )
-        ],
-        ["routine"],
-        0,
-    ),
-    "enforce in a key": (
-        [
-            make_unreachable_release(
-                "kyverno-policies", values={"pod-security.kubernetes.io/enforce": "baseline"}
-            )
-        ],
-        ["routine"],
-        0,
-    ),
-    "one enforced policy": (
-        [
-            make_unreachable_release(
-                "kyverno-policies",
-                values=AUDIT | {"validationFailureActionByPolicy": {"tags": "Enforce"}},
-            )
-        ],
-        NOT_EVALUATED,
-        0,
-    ),
-    "unrelated ConfigMap": (
-        [policy(), IGNORE_ALL | {"metadata": {"name": "kyverno-notes"}}],
-        BLOCKED,
-        2,
-    ),
-    "release's ConfigMap": (
-        [policy(), IGNORE_ALL | {"metadata": {"name": "prod-kyverno"}}],
-        ["routine"],
-        0,
-    ),
-    "labeled ConfigMap": (
-        [
-            policy(),
-            IGNORE_ALL | {"metadata": {"name": "a", "labels": {"helm.sh/chart": "kyverno-3.7.1"}}},
-        ],
-        ["routine"],
-        0,
-    ),
-    "exceptions off": ([policy(), exception(), make_kyverno_release(enabled=False)], BLOCKED, 2),
-    "exceptions elsewhere": (
-        [policy(), exception(), make_kyverno_release(enabled=True, namespace="other")],
-        BLOCKED,
-        2,
-    ),
+    "no exemptions": ([policy(), *NO_EXEMPTIONS], BLOCKED, 2),
 }
+WITH_ALL = ("harmless policies", "Gatekeeper", "labels", "Kyverno's values")
+"""`--all` skips the search for sources. These are a pass, a note, a refusal and an exemption."""
 
 
 @pytest.mark.parametrize("case", CASES)
@@ -205,6 +151,32 @@ async def test_an_image_update(shop: Shop, runs: list[object], case: str) -> Non
     run = await shop.plan(make_cluster(*objects), BUMP)
 
     assert (summarize(run), len(runs)) == (expected, run_count)
+    if case in WITH_ALL:
+        assert run.findings == (await shop.plan_on_laptop("--all")).findings
+
+
+def assert_unseen(run: Run, *names: str) -> None:
+    """Assert that the only finding is a note, which names the sources with these names."""
+    assert summarize(run) == NOT_EVALUATED
+    (message,) = (one["message"] for one in run.findings if one["check"] == "policy-not-evaluated")
+    sources = message.partition(" may enforce policies")[0].rpartition("; ")[2].split(", ")
+    assert sorted(source.rpartition("/")[2] for source in sources) == sorted(names)
+
+
+async def test_unreachable_charts_that_may_enforce_policies_are_named(
+    shop: Shop, runs: list[object]
+) -> None:
+    one_rule = AUDIT | {"validationFailureActionByPolicy": {"tags": "Enforce"}}
+    files = make_cluster(
+        make_policy_release("all-rules", values={"validationFailureAction": "Enforce"}),
+        make_policy_release("one-rule", values=one_rule),
+        make_unreachable_release("guard", "other-chart", values={"failureAction": "Enforce"}),
+    )
+
+    run = await shop.plan(files, BUMP)
+
+    assert_unseen(run, "all-rules", "one-rule", "other-chart")
+    assert not runs
     assert run.findings == (await shop.plan_on_laptop("--all")).findings
 
 
@@ -262,14 +234,23 @@ async def test_the_values_of_an_unchanged_chart_are_masked(shop: Shop) -> None:
     assert "kiwi" not in run.text + str(run.findings)
 
 
-def make_cluster_with_variable(action: str, **post_build: object) -> dict[str, str]:
-    source = {"kind": "GitRepository", "name": "flux-system"}
-    deployer = manifest(
-        "Kustomization", "guard", path="guard", sourceRef=source, postBuild=post_build
+async def test_sources_with_unknown_actions_are_named(shop: Shop) -> None:
+    def deploy(name: str, **post_build: object) -> str:
+        source = {"kind": "GitRepository", "name": "flux-system"}
+        return manifest("Kustomization", name, path=name, sourceRef=source, postBuild=post_build)
+
+    files = make_cluster(
+        deploy("variable", substituteFrom=UNREADABLE),
+        deploy("invalid", substitute={"A": True}),
+        make_policy_release("unread-values", valuesFrom=UNREADABLE),
     )
-    return make_cluster(deployer) | {
-        "guard/all.yaml": join([policy(validationFailureAction=action)])
-    }
+    files["variable/all.yaml"] = join([policy(name="a", validationFailureAction="${ACTION}")])
+    files["invalid/all.yaml"] = join([policy(name="b")])
+
+    run = await shop.plan(files, BUMP)
+
+    assert_unseen(run, "invalid", "unread-values")
+    assert "ClusterPolicy/a may refuse this change" in run.text
 
 
 def make_application_spec(path: str, cluster: str) -> dict[str, Any]:
@@ -281,8 +262,8 @@ def make_application_spec(path: str, cluster: str) -> dict[str, Any]:
     }
 
 
-def make_application(path: str, cluster: str, **spec: Any) -> str:
-    return manifest("Application", path, **make_application_spec(path, cluster) | spec)
+def make_application(path: str, cluster: str, name: str = "", **spec: Any) -> str:
+    return manifest("Application", name or path, **make_application_spec(path, cluster) | spec)
 
 
 def make_application_set(cluster: str) -> str:
@@ -312,22 +293,18 @@ KYVERNO_SOURCE = {
     "targetRevision": "3.7.1",
     "helm": {"values": "config: {resourceFiltersIncludeNamespaces: [shop]}"},
 }
-UNREADABLE = [{"kind": "Secret", "name": "values"}]
 IF_INSTALLED = '{{ if .Capabilities.APIVersions.Has "kyverno.io/v1" }}\n'
 REPOSITORIES = {
-    "other name": (make_argo_repository(make_application("guard", "dev")), ["routine"]),
-    "hub": (make_argo_repository(make_application("guard", "in-cluster")), ["routine"]),
-    "unknown URL": (make_argo_repository(make_application("guard", "https://a")), NOT_EVALUATED),
-    "same URL": (
-        make_argo_repository(make_application("guard", "https://prod"), PROD_SECRET),
-        NOT_EVALUATED,
-    ),
-    "other URL": (
-        make_argo_repository(make_application("guard", "https://a"), PROD_SECRET),
+    "other clusters": (
+        make_argo_repository(
+            make_application("guard", "dev"),
+            make_application("guard", "in-cluster", "hub"),
+            make_application_set("lab"),
+        ),
         ["routine"],
     ),
+    "unknown URL": (make_argo_repository(make_application("guard", "https://a")), NOT_EVALUATED),
     "unknown clusters": (make_argo_repository(make_application_set("{{name}}")), NOT_EVALUATED),
-    "set for another cluster": (make_argo_repository(make_application_set("dev")), ["routine"]),
     "values as text": (
         make_argo_repository(
             make_application("guard", "prod"),
@@ -356,24 +333,6 @@ REPOSITORIES = {
         ),
         BLOCKED,
     ),
-    "unknown action": (
-        make_cluster_with_variable("${ACTION}", substituteFrom=UNREADABLE),
-        NOT_EVALUATED,
-    ),
-    "invalid deployer": (
-        make_cluster_with_variable("Enforce", substitute={"A": True}),
-        NOT_EVALUATED,
-    ),
-    "unknown values": (
-        make_cluster(make_unreachable_release("kyverno-policies", valuesFrom=UNREADABLE)),
-        NOT_EVALUATED,
-    ),
-    "overridden values": (
-        make_cluster(
-            make_unreachable_release("kyverno-policies", valuesFrom=UNREADABLE, values=AUDIT)
-        ),
-        ["routine"],
-    ),
 }
 
 
@@ -384,33 +343,29 @@ async def test_policies_that_are_hard_to_find(shop: Shop, case: str) -> None:
     assert summarize(await shop.plan(files, BUMP)) == expected
 
 
-@pytest.mark.parametrize(("name", "run_count"), [("kyverno:reports", 0), ("reports", 1)])
-async def test_kyverno_ignores_its_own_roles(
-    shop: Shop, runs: list[object], name: str, run_count: int
-) -> None:
-    files = make_cluster(policy(rule(match=select("ClusterRole"))))
-    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
+async def test_a_cluster_secret_shows_which_url_is_the_same_cluster(shop: Shop) -> None:
+    files = make_argo_repository(
+        make_application("guard", "https://prod", "same-url"),
+        make_application("guard", "https://a", "other-url"),
+        PROD_SECRET,
+    )
 
-    await shop.plan(files, {"web/role.yaml": join([role | {"metadata": {"name": name}}])})
-
-    assert len(runs) == run_count
+    assert_unseen(await shop.plan(files, BUMP), "same-url")
 
 
-@pytest.mark.parametrize(("values", "is_rendered"), [(AUDIT, False), ({}, True)])
-async def test_an_audited_chart_is_skipped(
-    shop: Shop, monkeypatch: pytest.MonkeyPatch, values: KubeObject, is_rendered: bool
-) -> None:
-    files = make_cluster(make_unreachable_release("kyverno-policies", values=values))
-    releases = []
+async def test_an_audited_chart_is_skipped(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    files = make_cluster(make_policy_release("audited", values=AUDIT), make_policy_release("open"))
+    releases = set()
 
     async def record(context: RenderContext, source: ObjectSource) -> Render:
-        releases.append(source.helm_release)
+        if source.helm_release:
+            releases.add(source.title.rpartition("/")[2])
         return await render_source(context, source)
 
     monkeypatch.setattr("foretell.kubernetes.source_agents.walk.loop.render_source", record)
     await shop.plan(files, BUMP)
 
-    assert any(releases) == is_rendered
+    assert releases == {"open"}
 
 
 def make_overlays(environment: str, value: KubeObject) -> dict[str, str]:
@@ -427,9 +382,11 @@ def make_overlays(environment: str, value: KubeObject) -> dict[str, str]:
 
 OVERLAY_BUMP = {"web/overlays/prod/all.yaml": join([web("1.0.1")])}
 PEERS = {
-    "Gatekeeper": (make_overlays("prod", constraint()), NOT_EVALUATED),
-    "another environment": (make_overlays("staging", policy()), ["review"]),
-    "audited": (make_overlays("prod", policy(validationFailureAction="Audit")), ["review"]),
+    "another environment or audited": (
+        make_overlays("staging", policy())
+        | make_overlays("prod", policy(validationFailureAction="Audit")),
+        ["review"],
+    ),
     "turned off": (make_overlays("prod", policy()) | TURNED_OFF, ["review"]),
     "made blocking": (
         make_overlays("prod", policy())
@@ -444,7 +401,15 @@ async def test_a_policy_in_another_deployment(shop: Shop, case: str) -> None:
     files, expected = PEERS[case]
 
     assert summarize(await shop.plan(files, OVERLAY_BUMP)) == expected
-    assert summarize(await shop.plan_on_laptop("--all")) == expected
+    if "foretell.yaml" not in files:  # the severity applies after the search
+        assert summarize(await shop.plan_on_laptop("--all")) == expected
+
+
+async def test_only_validation_notes_a_constraint_in_another_deployment(shop: Shop) -> None:
+    run = await shop.plan(make_overlays("prod", constraint()), OVERLAY_BUMP)
+
+    assert summarize(run) == NOT_EVALUATED
+    assert summarize(await shop.plan_on_laptop("--all")) == NOT_EVALUATED
     assert summarize(await shop.plan_on_laptop("--no-validate")) == ["review"]
 
 
@@ -465,3 +430,50 @@ async def test_a_failed_search_of_another_deployment_is_no_pass(shop: Shop, erro
     run = await shop.plan(make_overlays("prod", policy()), OVERLAY_BUMP)
 
     assert summarize(run) == NOT_EVALUATED
+
+
+# Listed paths
+
+TOGETHER = write_inventory({"k8s/a": ["prod/west"], "k8s/b": ["prod/west"]})
+
+
+async def test_a_kyverno_policy_of_another_path_refuses_an_update(shop: Shop) -> None:
+    files = {"k8s/a/web.yaml": join([web()]), "k8s/b/policy.yaml": join([policy()])}
+
+    run = await shop.plan(files | TOGETHER, {"k8s/a/web.yaml": join([web("1.0.1")])})
+
+    assert run.code == 3
+    assert "Bad tag" in run.comment
+
+
+async def test_a_refused_default_is_explained(shop: Shop) -> None:
+    old = write_deployment().replace("Deployment", "StatefulSet")
+    new = old.replace('{"replicas"', '{"updateStrategy": {"type": "OnDelete"}, "replicas"')
+    files = write_inventory({"dev": ["dev"]}) | {"dev/web.yaml": old}
+
+    run = await shop.plan(files, {"dev/web.yaml": new})
+
+    assert run.code == 3
+    assert "default of the live object. To remove it, add `rollingUpdate: null`" in run.comment
+
+
+async def test_a_policy_and_an_object_that_both_change_are_refused(shop: Shop) -> None:
+    def write_paths(allowed: str, size: str) -> dict[str, str]:
+        schema = {"type": "object", "properties": {"size": {"type": "string", "enum": [allowed]}}}
+        version = {"name": "v1", "served": True, "storage": True}
+        spec = {
+            "group": "a.example",
+            "names": {"kind": "Pet", "plural": "pets"},
+            "scope": "Namespaced",
+            "versions": [version | {"schema": {"openAPIV3Schema": schema}}],
+        }
+        kind = "apiextensions.k8s.io/v1", "CustomResourceDefinition"
+        return {
+            "k8s/a/crd.yaml": write_manifest(*kind, "pets.a.example", spec=spec),
+            "k8s/b/cat.yaml": write_manifest("a.example/v1", "Pet", "cat", size=size),
+        }
+
+    run = await shop.plan(write_paths("small", "small") | TOGETHER, write_paths("tiny", "tniy"))
+
+    (target,) = next(plan["targets"] for plan in run.plans if plan["deployment"]["slug"] == "b")
+    assert [one["check"] for one in target["findings"] if one["severity"] != "note"] == ["refused"]

@@ -1,7 +1,6 @@
 """The listed paths of one cluster are checked together, and stay separate targets."""
 
 import json
-import os
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -23,7 +22,6 @@ from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
 from tests.support.forges.git_server import serve_git
 from tests.support.git import Files
-from tests.support.kubernetes.policies import policy, web
 
 READER = write_deployment(envFrom=[{"configMapRef": {"name": "settings"}}])
 SETTINGS = write_manifest("v1", "ConfigMap", "settings", data={"color": "red"})
@@ -356,22 +354,6 @@ async def test_an_unaffected_application_does_not_open_its_peers(shop: Shop, mon
     assert "tool='helmfile" not in run.log
 
 
-async def test_a_kyverno_policy_of_another_path_refuses_an_update(
-    shop: Shop, real_tool, monkeypatch
-) -> None:
-    for tool in ("kyverno", "kube-apiserver", "etcd"):
-        monkeypatch.setenv("PATH", str(real_tool(tool).parent), prepend=os.pathsep)
-    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    files = {"k8s/a/web.yaml": json.dumps(web()), "k8s/b/policy.yaml": json.dumps(policy())}
-
-    run = await shop.plan(
-        files | write_inventory(TOGETHER), {"k8s/a/web.yaml": json.dumps(web("1.0.1"))}
-    )
-
-    assert run.code == 3
-    assert "Bad tag" in run.comment
-
-
 async def test_a_helmfile_is_evaluated_once_as_a_target_and_as_a_peer(
     shop: Shop, monkeypatch
 ) -> None:
@@ -397,30 +379,21 @@ def write_workloads(count: int, **container: Any) -> dict[str, str]:
     return {f"k8s/p{n}/web.yaml": text.replace("web", f"web{n}") for n in range(count)}
 
 
-async def test_a_cluster_is_walked_once_for_all_its_paths(shop: Shop, monkeypatch) -> None:
-    render = AsyncMock(wraps=render_source)
-    monkeypatch.setattr("foretell.kubernetes.source_agents.walk.loop.render_source", render)
-    files = write_workloads(6) | write_inventory({"k8s/*": ["prod"]})
-
-    run = await shop.plan(files, write_workloads(6, args=["--verbose"]))
-
-    assert len(list_changes(run)) == 6
-    assert render.call_count == 6 * 4  # each revision once in the cluster, and once as a target
-
-
-async def test_the_checks_get_no_changed_peer_that_no_lookup_matches(
+async def test_a_cluster_is_walked_once_and_the_checks_get_no_unrelated_peer(
     shop: Shop, monkeypatch
 ) -> None:
-    collect = AsyncMock(wraps=collect_findings)
+    render, collect = AsyncMock(wraps=render_source), AsyncMock(wraps=collect_findings)
+    monkeypatch.setattr("foretell.kubernetes.source_agents.walk.loop.render_source", render)
     monkeypatch.setattr(
         "foretell.kubernetes.source_agents.compare.comparer.collect_findings", collect
     )
     files = write_workloads(4) | write_inventory({"k8s/*": ["prod"]})
 
-    await shop.plan(files, write_workloads(4, args=["--verbose"]))
+    run = await shop.plan(files, write_workloads(4, args=["--verbose"]))
 
-    related = [call.args[0].related_objects for call in collect.call_args_list]
-    assert related == [[], [], [], []]
+    assert len(list_changes(run)) == 4
+    assert render.call_count == 4 * 4  # each revision once in the cluster, and once as a target
+    assert [call.args[0].related_objects for call in collect.call_args_list] == [[], [], [], []]
 
 
 async def test_a_changed_peer_shows_that_a_removed_api_is_served(shop: Shop) -> None:
@@ -662,30 +635,3 @@ async def test_an_object_that_a_peer_does_not_prune_is_no_joint_break(shop: Shop
     edits = {"config/settings.yaml": None, "k8s/b/web.yaml": READER}
 
     assert list_blamed(await shop.plan(files, edits)) == {}
-
-
-async def test_a_policy_and_an_object_that_both_change_are_refused(
-    shop: Shop, real_tool, monkeypatch
-) -> None:
-    for tool in ("kube-apiserver", "etcd"):
-        monkeypatch.setenv("PATH", str(real_tool(tool).parent), prepend=os.pathsep)
-    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-
-    def write_paths(allowed: str, size: str) -> dict[str, str]:
-        schema = {"type": "object", "properties": {"size": {"type": "string", "enum": [allowed]}}}
-        version = {"name": "v1", "served": True, "storage": True}
-        spec = {
-            "group": "a.example",
-            "names": {"kind": "Pet", "plural": "pets"},
-            "scope": "Namespaced",
-            "versions": [version | {"schema": {"openAPIV3Schema": schema}}],
-        }
-        kind = "apiextensions.k8s.io/v1", "CustomResourceDefinition"
-        return {
-            "k8s/a/crd.yaml": write_manifest(*kind, "pets.a.example", spec=spec),
-            "k8s/b/cat.yaml": write_manifest("a.example/v1", "Pet", "cat", size=size),
-        }
-
-    files = write_paths("small", "small") | write_inventory(TOGETHER)
-
-    assert list_blamed(await shop.plan(files, write_paths("tiny", "tniy")))["b"] == ["refused"]

@@ -32,23 +32,20 @@ EDIT = {"dev/settings.yaml": write_settings(color="blue")}
 
 @pytest.mark.parametrize("files", [CLUSTERS, LISTED], ids=["guessed", "listed"])
 @pytest.mark.parametrize(
-    "path",
-    [
-        "switches/prod.yaml",
-        "switches/prod.env",
-        "ship/switches/prod.json",
-        "proxy/nginx.conf",
-        "src/config/prod.yaml",
-        ".github/deploy/prod.yaml",
+    "paths",
+    [  # the footer names at most three files
+        ["ship/switches/prod.json", "switches/prod.env", "switches/prod.yaml"],
+        [".github/deploy/prod.yaml", "proxy/nginx.conf", "src/config/prod.yaml"],
     ],
+    ids=["switches", "other directories"],
 )
-async def test_an_unread_data_file_alone_is_named(
-    shop: Shop, files: dict[str, str], path: str
+async def test_unread_data_files_alone_are_named(
+    shop: Shop, files: dict[str, str], paths: list[str]
 ) -> None:
-    run = await shop.plan(files | {path: "a: 1\n"}, {path: "a: 2\n"})
+    run = await shop.plan(files | dict.fromkeys(paths, "a: 1\n"), dict.fromkeys(paths, "a: 2\n"))
 
     assert (run.code, run.risk, get_headline(run)) == (0, "review", "No rendered changes")
-    assert f"<sub>Not read by any target: `{path}` · " in run.comment
+    assert f"<sub>Not read by any target: `{'`, `'.join(paths)}` · " in run.comment
 
 
 async def test_an_unread_data_file_is_named_beside_a_change(shop: Shop) -> None:
@@ -57,22 +54,21 @@ async def test_an_unread_data_file_is_named_beside_a_change(shop: Shop) -> None:
     assert "<sub>Not read by any target: `switches/prod.yaml` · " in run.comment
 
 
-@pytest.mark.parametrize(
-    "path",
-    ["old/prod.yaml", "old/prod.json", "docs/menu.txt", ".github/labels.yaml", "local/app.js"],
-)
-async def test_other_unread_files_are_not_named(shop: Shop, path: str) -> None:
+async def test_other_unread_files_are_not_named(shop: Shop) -> None:
     files = CLUSTERS | write_inventory(PATHS, exclude=["old"]) | {"local/compose.yaml": "a: 1\n"}
+    paths = [
+        "old/prod.yaml",
+        "old/prod.json",
+        "docs/menu.txt",
+        ".github/labels.yaml",
+        "local/app.js",
+    ]
+    script = {"bin/lint": "#!/bin/sh\nyamllint .\n"}
 
-    run = await shop.plan(files, EDIT | {path: "a: 2\n"})
+    run = await shop.plan(files, EDIT | dict.fromkeys(paths, "a: 2\n") | script)
 
     assert "<sub>Nothing changes on prod · " in run.comment
-
-
-async def test_a_script_without_an_extension_is_not_a_data_file(shop: Shop) -> None:
-    run = await shop.plan(LISTED, EDIT | {"bin/lint": "#!/bin/sh\nyamllint .\n"})
-
-    assert "<sub>Nothing changes on prod · " in run.comment
+    assert "Not read by any target" not in run.comment
 
 
 async def test_a_data_file_that_a_target_reads_is_not_named(shop: Shop) -> None:
@@ -172,14 +168,6 @@ async def test_a_regenerated_object_is_one_modified_object(shop: Shop) -> None:
     assert {change["action"] for change in run.changes} == {"add", "delete", "modify"}
 
 
-async def test_a_regenerated_secret_stays_masked(shop: Shop) -> None:
-    run = await shop.plan(GENERATED, {"base/kustomization.yaml": write_generators(password="two")})
-
-    assert get_headline(run) == "Secret `login` changes on dev and prod"
-    assert "+  password: (sensitive value, changed)" in run.comment
-    assert_absent(CANARY, run.text)
-
-
 async def test_an_edit_beside_a_renamed_reference_is_shown_alone(shop: Shop) -> None:
     run = await shop.plan(GENERATED, NEW_LEVEL | {"base/web.yaml": write_reader(image="web:2.0.0")})
 
@@ -188,7 +176,7 @@ async def test_an_edit_beside_a_renamed_reference_is_shown_alone(shop: Shop) -> 
     assert not HASH.search(run.comment)
 
 
-async def test_a_reference_that_names_its_list_element_follows(shop: Shop) -> None:
+async def test_a_regenerated_secret_stays_masked_and_its_list_element_follows(shop: Shop) -> None:
     reader = yaml.safe_load(write_reader())
     reader["spec"]["template"]["spec"]["imagePullSecrets"] = [{"name": "login"}]
     files = GENERATED | {"base/web.yaml": json.dumps(reader)}
@@ -197,6 +185,8 @@ async def test_a_reference_that_names_its_list_element_follows(shop: Shop) -> No
 
     assert get_headline(run) == "Secret `login` changes on dev and prod"
     assert FOLDED in run.comment
+    assert "+  password: (sensitive value, changed)" in run.comment
+    assert_absent(CANARY, run.text)
 
 
 async def test_a_reference_to_another_object_does_not_follow(shop: Shop) -> None:
@@ -505,17 +495,6 @@ async def test_a_header_does_not_name_a_random_field_of_another_hunk(shop: Shop)
 
     assert "@@ ConfigMap shop/settings · data @@" in run.comment
     assert "non-deterministic: roll" in str(run.changes)
-
-
-@pytest.mark.usefixtures("with_validation")
-async def test_a_refused_default_is_explained(shop: Shop) -> None:
-    old = write_deployment().replace("Deployment", "StatefulSet")
-    new = old.replace('{"replicas"', '{"updateStrategy": {"type": "OnDelete"}, "replicas"')
-
-    run = await shop.plan(LISTED | {"dev/web.yaml": old}, {"dev/web.yaml": new})
-
-    assert run.code == 3
-    assert "default of the live object. To remove it, add `rollingUpdate: null`" in run.comment
 
 
 PIPE = "helm template web ./chart | kubectl apply -f -"
