@@ -1,6 +1,7 @@
 """A server compares with the record of a deployment, and shows when it has none."""
 
-from collections.abc import AsyncIterator
+import socket
+from collections.abc import AsyncIterator, Iterator
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -29,12 +30,22 @@ ALL_TARGETS = 'environment.name == "production"'
 
 
 @pytest.fixture
-async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[HostedRepository]:
+async def shop(
+    database: str, tmp_path: Path, real_tool, shared_renders: None
+) -> AsyncIterator[HostedRepository]:
     tools = {"helm": real_tool("helm4"), "opa": real_tool("opa")}
     async with host_repository(
         database, tmp_path, CHART, quiet_period=timedelta(0), secret_roots=(tmp_path,), **tools
     ) as shop:
         yield shop
+
+
+@pytest.fixture
+def dead_host() -> Iterator[str]:
+    """Return an address that refuses connections."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{reserved.getsockname()[1]}"
 
 
 async def plan_main(shop: HostedRepository) -> dict[str, Any]:
@@ -201,9 +212,11 @@ async def test_another_type_of_agent_cannot_use_the_record(shop: HostedRepositor
     assert "no deployed version" not in plan["headline"]
 
 
-async def test_a_withdrawn_credential_is_not_used(shop: HostedRepository, tmp_path: Path) -> None:
+async def test_a_withdrawn_credential_is_not_used(
+    shop: HostedRepository, tmp_path: Path, dead_host: str
+) -> None:
     await apply_color(
-        shop, "green", repoURL=write_secret(tmp_path / "old", "http://u:p@127.0.0.1:1/x")
+        shop, "green", repoURL=write_secret(tmp_path / "old", f"http://u:p@{dead_host}/x")
     )
     await record(shop)
     await apply_color(shop, "blue", repoURL=write_secret(tmp_path / "new", shop.url))
@@ -336,10 +349,10 @@ async def test_an_agent_that_is_newer_than_the_record_gets_the_merge_base(
 
 
 async def test_a_recorded_url_that_is_gone_is_unknown(
-    shop: HostedRepository, monkeypatch: pytest.MonkeyPatch
+    shop: HostedRepository, monkeypatch: pytest.MonkeyPatch, dead_host: str
 ) -> None:
     monkeypatch.setattr("foretell.engine.agent.errors.MAX_SERVER_ATTEMPTS", 2)
-    await apply_color(shop, "green", repoURL="http://127.0.0.1:1/shop")
+    await apply_color(shop, "green", repoURL=f"http://{dead_host}/shop")
     await record(shop)
     await apply_color(shop, "green")
 

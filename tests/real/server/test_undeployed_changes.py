@@ -34,7 +34,9 @@ FILES = {
 
 
 @pytest.fixture
-async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[HostedRepository]:
+async def shop(
+    database: str, tmp_path: Path, real_tool, shared_renders: None
+) -> AsyncIterator[HostedRepository]:
     tools = {
         "helm": real_tool("helm4"),
         "kustomize": real_tool("kustomize"),
