@@ -7,6 +7,7 @@ its working directory, and may download one, so only the executables behind it a
 import os
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -93,9 +94,10 @@ def _is_real_tool(path: Path, tool: str) -> bool:
 
 def _list_on_path(tool: str) -> Iterator[tuple[Path, str | None]]:
     for directory in filter(os.path.isabs, os.get_exec_path()):
-        for path in _glob(Path(directory), f"{tool}*"):
-            if match := EXECUTABLE_NAME.fullmatch(path.name):
-                yield path, match["version"]
+        with suppress(OSError):
+            for name in sorted(name for name in os.listdir(directory) if name.startswith(tool)):
+                if match := EXECUTABLE_NAME.fullmatch(name):
+                    yield Path(directory, name), match["version"]
 
 
 def _list_managed(tool: str) -> Iterator[tuple[Path, str]]:
