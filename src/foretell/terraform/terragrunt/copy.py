@@ -62,6 +62,8 @@ _FORCED_VARIABLES: Final = {
     "TG_NO_AUTO_PROVIDER_CACHE_DIR": "true",
     # Since 1.2, Terragrunt reads states itself, and the wrapper wouldn't see sensitive outputs.
     "TG_NO_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "true",
+    # Since 1.1, it would link sources read-only from a store, which unapproved code can write to.
+    "TG_NO_CAS": "true",
     "TG_TF_FORWARD_STDOUT": "true",
     "TG_LOG_LEVEL": "error",
     "TG_LOG_CUSTOM_FORMAT": "%msg",
