@@ -35,24 +35,33 @@ class KnownVersion(Frozen):
         """Return whether a later minor release is known, which may accept more input."""
         return bool(version) and version[:2] < parse_version(self.newest)[:2]
 
+    def advise_if_older(self, version: Version, step: str) -> str:
+        """Return a sentence for an error that a later minor release may not have, or ""."""
+        if not self.is_older(version):
+            return ""
+        return f"This is {self.name} {format_version(version)}. To use another, {step}"
+
 
 ARGO_CD: Final = KnownVersion("Argo CD", "3.6.7", tested="3.6.7")
 FLUX: Final = KnownVersion("Flux", "2.10.2")
 FLUX_OPERATOR: Final = KnownVersion("Flux Operator", "0.66.0")
+HELM: Final = KnownVersion("Helm", "4.3.3", tested="4.2.0")
 HELMFILE: Final = KnownVersion("helmfile", "1.10.0", tested="1.5.2")
+OPENTOFU: Final = KnownVersion("OpenTofu", "1.12.0", tested="1.11.5")
+TERRAFORM: Final = KnownVersion("Terraform", "1.15.5", tested="1.15.5")
 TERRAGRUNT: Final = KnownVersion("Terragrunt", "1.2.4", tested="1.0.6")
 ALL: Final = (
     ARGO_CD,
     FLUX,
     KnownVersion("kustomize-controller", "1.10.3", tested="1.10.3"),
     FLUX_OPERATOR,
-    KnownVersion("Helm", "4.3.3", tested="4.2.0"),
+    HELM,
     HELMFILE,
     KnownVersion("Kustomize", "5.8.1", tested="5.8.1"),
-    KnownVersion("Kubernetes", "1.34.3", tested="1.34.3"),
+    KnownVersion("Kubernetes", "1.37.0", tested="1.34.3"),
     KnownVersion("Kyverno", "1.17.1", tested="1.17.1"),
-    KnownVersion("OpenTofu", "1.11.5", tested="1.11.5"),
-    KnownVersion("Terraform", "1.15.5", tested="1.15.5"),
+    OPENTOFU,
+    TERRAFORM,
     TERRAGRUNT,
 )
 

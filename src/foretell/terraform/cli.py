@@ -70,9 +70,19 @@ class TerraformCli(Frozen):
         """Return whether `apply PLAN_FILE` needs the same `-var-file` options that `plan` got.
 
         The plan file omits ephemeral variables, and OpenTofu checks that the other variables still
-        have their planned values. Older versions reject `-var-file` with a plan file.
+        have their planned values. Older versions reject `-var-file` with a plan file, and
+        Terraform 1.10.1 takes some unchanged values for changed (hashicorp/terraform#36181).
         """
-        return self._major_and_minor >= (1, 11)
+        first = (1, 11) if self.name == "tofu" else (1, 10, 2)
+        return known_versions.parse_version(self.version) >= first
+
+    def advise_if_older(self) -> str:
+        """Return a sentence that names the version, unless no later minor release is known."""
+        version = known_versions.parse_version(self.version)
+        if self.name == TERRAGRUNT.name:
+            return known_versions.TERRAGRUNT.advise_if_older(version, "install it on PATH")
+        known = known_versions.OPENTOFU if self.name == "tofu" else known_versions.TERRAFORM
+        return known.advise_if_older(version, "install it, and pin it or set FORETELL_TERRAFORM")
 
 
 async def find_terraform(executable: str) -> TerraformCli:

@@ -59,6 +59,7 @@ _TRANSIENT_ERROR: Final = re.compile(
     r"|could not connect to|\b50[234]\b|\b429\b|too many requests|service unavailable|throttl"
 )
 _STATE_LOCK_ERROR: Final = "Error acquiring the state lock"
+_UNKNOWN_SYNTAX: Final = re.compile(r"Unsupported (?:argument|block type)|Call to unknown function")
 _VERSION_ADVICE: Final = (
     "pin a supported version in .terraform-version or .opentofu-version. `bin` and "
     "FORETELL_TERRAFORM win over a pin"
@@ -106,10 +107,12 @@ def make_error(
     mask: Callable[[str], str],
     secret_names: SecretNames,
     directories: Collection[Path] = (),
+    version_advice: Collection[str] = (),
 ) -> AgentError:
     """Return the error for a failed command: AgentUnavailable if a retry may help.
 
-    `command` is a name such as "terraform init". See `read_diagnostics` for the other arguments.
+    `command` is a name such as "terraform init". `version_advice` is added to an error that a later
+    release may not have. See `read_diagnostics` for the other arguments.
     """
     text = read_diagnostics(output, mask=mask, secret_names=secret_names, directories=directories)
     message = f"{command} failed: {text or 'no reason given'}"
@@ -118,6 +121,8 @@ def make_error(
 
     if advice := next((advice for phrase, advice in _ADVICE if phrase in output), ""):
         message += f"\n{advice}"
+    elif _UNKNOWN_SYNTAX.search(output):
+        message = "\n".join(filter(None, (message, *version_advice)))
     if _TRANSIENT_ERROR.search(text) and not command.endswith("show"):
         return AgentUnavailable(message)
     return AgentRejected(message)

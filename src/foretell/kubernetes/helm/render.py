@@ -47,6 +47,7 @@ from foretell.model.inputs.inventory import CompareSettings
 from foretell.secrets.names import get_name_patterns
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.isolation.scratch import get_scratch_directory
+from foretell.system.known_versions import HELM, parse_version
 from foretell.system.tool_log import explain_tools
 
 _LOW_ENTROPY_EXTRA_RENDERS = 5
@@ -65,6 +66,7 @@ _REVISION_TEMPLATE_PATH = f"templates/{'z/' * 40}revision.yaml"
 """Deeper than any realistic template, including those of nested dependencies."""
 
 
+_UNKNOWN_INPUT = re.compile(r'function "\w++" not defined|invalid chart apiVersion')
 _CHART_DIRECTORY = "<chart-directory>"
 """Stands for the chart's directory in a `_TemplateFailed`."""
 
@@ -228,8 +230,16 @@ class HelmRunner:
                 )
 
             if completed.returncode != 0:
-                raise _TemplateFailed(_describe_failure(completed, inputs, path, helm.directory))
+                message = _describe_failure(completed, inputs, path, helm.directory)
+                raise _TemplateFailed(_name_older_helm(message, run.binary))
             return completed.stdout.decode("utf-8", "replace")
+
+
+def _name_older_helm(message: str, binary: HelmBinary) -> str:
+    """Add the version to an error that a later helm may not have."""
+    step = "install it on PATH, or set FORETELL_HELM"
+    advice = HELM.advise_if_older(parse_version(binary.version), step)
+    return f"{message}. {advice}" if advice and _UNKNOWN_INPUT.search(message) else message
 
 
 @contextmanager

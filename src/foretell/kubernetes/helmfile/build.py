@@ -68,7 +68,7 @@ from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.isolation.landlock import ELF_MAGIC, OpenedFiles, can_confine
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.isolation.scratch import get_scratch_directory
-from foretell.system.known_versions import Version, format_version
+from foretell.system.known_versions import Version
 from foretell.system.memory_cache import await_both_sides
 from foretell.system.reads import Reads
 from foretell.system.toolchain import HELM, HELMFILE
@@ -462,11 +462,11 @@ def _read_outputs(
 
 def _blame_older_version(build: Build, copy: Path, failure: Text, reason: str) -> Build:
     """Name an older helmfile in its error. A newer one may accept what it refuses."""
-    if not known_versions.HELMFILE.is_older(build.version):
+    step = "install it on PATH, or set FORETELL_HELMFILE"
+    if not (advice := known_versions.HELMFILE.advise_if_older(build.version, step)):
         return build
 
-    advice = "This is helmfile {}. To use another, install it on PATH, or set FORETELL_HELMFILE"
-    build = replace(build, failure=failure.advise(advice, format_version(build.version)))
+    build = replace(build, failure=failure.advise("{}", advice))
     refused = [is_newer_field(name, owner) for name, owner in _UNKNOWN_FIELD.findall(reason)]
     is_newer_condition = _REFUSED_CONDITION in reason and any(
         _BOOLEAN_CONDITION.search(read_input_text(copy, path)) for path in build.opened

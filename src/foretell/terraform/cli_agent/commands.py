@@ -159,6 +159,8 @@ class PlanCommands:
         self.stand_ins = stand_ins
         self._variable_options = variable_options
         self.cli = environment.cli
+        unit_tools = environment.unit_tools
+        self._tools = (unit_tools.terragrunt, self.cli) if unit_tools else (self.cli,)
         self.directory = directory
         self._checkout = environment.checkout
         self._initializer = Initializer(directory.root, directory.unit, environment.network)
@@ -352,4 +354,5 @@ class PlanCommands:
             mask=lambda text: mask_message(text, rules),
             secret_names=self._secret_names,
             directories=paths,
+            version_advice=[tool.advise_if_older() for tool in self._tools],
         )
