@@ -15,7 +15,7 @@ from typing import Any
 from foretell.kubernetes.objects.empty_fields import MAP_FIELDS, remove_empty_fields
 from foretell.kubernetes.objects.identity import GroupKind, KubeObject
 from foretell.kubernetes.objects.quantities import parse_quantity
-from foretell.text.nested import MISSING, FieldPath, get_dotted, replace_at
+from foretell.text.nested import MISSING, FieldPath, get_dotted, get_maps, replace_at
 
 CLAIM_SIZE = "spec.resources.requests.storage"
 _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
@@ -191,6 +191,24 @@ def _find_allowed_job_changes(old: KubeObject, new: KubeObject) -> list[str]:
         if old_template == new_template:
             allowed.append("spec.template")
     return allowed
+
+
+def resizes_suspended_job(old: KubeObject, new: KubeObject) -> bool:
+    """Return whether the containers' `resources` are the only immutable change of a template."""
+    if get_dotted(old, "spec.suspend") is not True:
+        return False
+
+    def remove_resources(job: KubeObject) -> Any:
+        pod = ("spec", "template", "spec")
+        paths = (
+            (*pod, key, index, "resources")
+            for key in ("containers", "initContainers")
+            for index in range(len(get_maps(job, *pod, key)))
+        )
+        return replace_at(job, dict.fromkeys(paths, MISSING))
+
+    changes = find_immutable_changes(("batch", "Job"), *map(remove_resources, (old, new)))
+    return "spec.template" not in changes
 
 
 def _find_storage_decrease(old: KubeObject, new: KubeObject) -> list[str]:

@@ -3,7 +3,8 @@
 The severity `fails` blocks a pull request. So if the refusal depends on something that the
 manifests don't show, such as a value in the live cluster, the finding is only a note.
 
-Source: the Kubernetes docs, "Deprecated API Migration Guide".
+Sources: the Kubernetes docs, "Deprecated API Migration Guide", and `APILifecycleRemoved` in
+k8s.io/api 0.37.3.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,7 +15,7 @@ from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.objects.identity import CRD, GroupKind, read_crd_scopes
-from foretell.kubernetes.objects.immutable_fields import CLAIM_SIZE
+from foretell.kubernetes.objects.immutable_fields import CLAIM_SIZE, resizes_suspended_job
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.text.nested import FieldPath, get_at, get_dotted, get_field, get_map, get_maps
@@ -72,10 +73,17 @@ _REMOVED_APIS = {
         (27, "storage.k8s.io/v1beta1", "CSIStorageCapacity"),
         (29, "flowcontrol.apiserver.k8s.io/v1beta2", _FLOW_CONTROL),
         (32, "flowcontrol.apiserver.k8s.io/v1beta3", _FLOW_CONTROL),
+        (34, "admissionregistration.k8s.io/v1beta1", "ValidatingAdmissionPolicy"),
+        (34, "admissionregistration.k8s.io/v1beta1", "ValidatingAdmissionPolicyBinding"),
+        (37, "networking.k8s.io/v1beta1", "IPAddress ServiceCIDR"),
+        (37, "storage.k8s.io/v1beta1", "VolumeAttributesClass"),
     )
     for kind in kinds.split()
 }
 """The first minor version of Kubernetes that doesn't serve each API."""
+_OLDEST_SUPPORTED_MINOR = 34
+_MUTABLE_JOB_RESOURCES_MINOR = 36
+"""See `MutablePodResourcesForSuspendedJobs` in pkg/features/kube_features.go."""
 
 
 def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
@@ -94,7 +102,7 @@ def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
             limit = "can't shrink" if path == CLAIM_SIZE else "is immutable"
             message = compose("{}: `{}` {}", new, path, limit)
             severity = Severity.FAILS
-            if caveat := _find_caveat(old, new, path):
+            if caveat := _find_caveat(old, new, path, cluster.input.kube_version):
                 message += compose(". The update fails {}", caveat)
                 severity = Severity.NOTE
             yield new.report(severity, Check.IMMUTABLE_FIELD, tuple(path.split(".")), message)
@@ -111,10 +119,16 @@ def is_forced_by_unknown_tool(resource: ClusterObject) -> bool:
     return flux_force.lower() == "enabled" or "Force=true" in argo_options
 
 
-def _find_caveat(old: ClusterObject, new: ClusterObject, path: str) -> str | None:
+def _find_caveat(
+    old: ClusterObject, new: ClusterObject, path: str, kube_version: str
+) -> str | None:
     """Return the unknown condition that the failure depends on, if there is one."""
     if get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
         return "if the Job still exists"
+
+    is_resizable = (read_minor_version(kube_version) or 0) >= _MUTABLE_JOB_RESOURCES_MINOR
+    if is_resizable and path == "spec.template" and resizes_suspended_job(old.value, new.value):
+        return "if the Job has pods"
 
     old_value = get_dotted(old.value, path)
     new_value = get_dotted(new.value, path)
@@ -154,7 +168,8 @@ def check_removed_apis(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         # If the cluster's version is unknown, other objects with this API suggest that it's old.
-        may_be_served = cluster_minor is None and new_type in types_in_use
+        is_recent = removed_in >= _OLDEST_SUPPORTED_MINOR
+        may_be_served = cluster_minor is None and (is_recent or new_type in types_in_use)
         severity = Severity.NOTE if may_be_served else Severity.FAILS
         api_version = new.value["apiVersion"]
         message = compose(

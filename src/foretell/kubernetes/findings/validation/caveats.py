@@ -16,6 +16,7 @@ from foretell.kubernetes.findings.validation.deletions import may_deny_deletion
 from foretell.kubernetes.findings.validation.dry_run import POLICY_AND_BINDING
 from foretell.kubernetes.findings.validation.errors import UNKNOWN_FIELD
 from foretell.kubernetes.findings.validation.mutations import find_mutating_policy
+from foretell.kubernetes.findings.validation.newer_releases import find_accepting_release
 from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
 from foretell.kubernetes.findings.validation.selection import list_policy_parameters
 from foretell.kubernetes.objects.identity import NAMESPACE, read_crd_scopes
@@ -31,12 +32,13 @@ def list_caveats(
     cluster: Transition,
     *,
     base_refusals: Sequence[ObjectRefusal],
-    is_cluster_newer: bool,
+    later_releases: range,
 ) -> Iterator[Text | str]:
     """Yield the caveats of a refusal. Their order only decides which one is shown: the first.
 
     Args:
         base_refusals: The private server's refusals of objects that are already deployed.
+        later_releases: The minor versions after the private server's, up to the cluster's.
     """
     resource = refusal.resource
     problem = refusal.problem
@@ -56,7 +58,9 @@ def list_caveats(
     similar = next((old.resource for old in base_refusals if old.is_like(refusal)), None)
     if similar and similar != candidate.old:
         yield compose("The current {} has this problem too", similar)
-    if is_cluster_newer and problem.reason in (UNKNOWN_FIELD, "unsupported value"):
+    if minor := find_accepting_release(refusal, later_releases):
+        yield compose("Kubernetes 1.{} and later may accept it", minor)
+    if later_releases and problem.reason in (UNKNOWN_FIELD, "unsupported value"):
         yield "Your cluster is newer, and may accept it"
     if _needs_feature_gate(refusal):
         yield "A feature gate of your cluster may allow it"

@@ -124,14 +124,6 @@ class _Cause(Enum):
     CHANGE = auto()
 
 
-class _Skew(Enum):
-    """How the real cluster's minor version differs from the private server's."""
-
-    NONE_KNOWN = auto()
-    CLUSTER_OLDER = auto()
-    CLUSTER_NEWER = auto()
-
-
 class _Verdict(NamedTuple):
     """The findings of one object. `skip_reason` is set if it couldn't be validated completely."""
 
@@ -190,7 +182,7 @@ class _ResultReader:
                     join_facts(policies),
                 )
             )
-        if self._version_skew is not _Skew.NONE_KNOWN:
+        if self._versions_differ:
             yield report_unchecked(
                 f"behavior specific to Kubernetes {self.cluster.input.kube_version}, because "
                 f"kube-apiserver {self.result.version} validated the change"
@@ -236,7 +228,7 @@ class _ResultReader:
                         candidate,
                         self.cluster,
                         base_refusals=self._base_refusals,
-                        is_cluster_newer=self._version_skew is _Skew.CLUSTER_NEWER,
+                        later_releases=self._later_releases,
                     )
                     findings.append(self._report(refusal, candidate, caveat=next(caveats, None)))
 
@@ -279,8 +271,7 @@ class _ResultReader:
         deployed = self.cluster.base.list_kind(new.identity.group_kind)
         is_in_use = any(old.value["apiVersion"] == api_version for old in deployed)
         server = f"kube-apiserver {self.result.version}"
-        versions_differ = self._version_skew is not _Skew.NONE_KNOWN
-        if missing_api is MissingApi.PRERELEASE or is_in_use or versions_differ:
+        if missing_api is MissingApi.PRERELEASE or is_in_use or self._versions_differ:
             return _Verdict(skip_reason=f"{server} doesn't serve `{api_version}`")
 
         message = compose("{}: `{}` has no kind `{}`", new, api_version, new.identity.kind)
@@ -307,12 +298,19 @@ class _ResultReader:
         return replace(finding, validator=f"kube-apiserver {self.result.version}{method}")
 
     @cached_property
-    def _version_skew(self) -> _Skew:
+    def _later_releases(self) -> range:
+        """The minor versions after the private server's, up to the cluster's, if that is known."""
         cluster_minor = read_minor_version(self.cluster.input.kube_version)
         server_minor = read_minor_version(self.result.version)
-        if not cluster_minor or not server_minor or cluster_minor == server_minor:
-            return _Skew.NONE_KNOWN
-        return _Skew.CLUSTER_NEWER if cluster_minor > server_minor else _Skew.CLUSTER_OLDER
+        if not (cluster_minor and server_minor):
+            return range(0)
+        return range(server_minor + 1, cluster_minor + 1)
+
+    @cached_property
+    def _versions_differ(self) -> bool:
+        versions = self.cluster.input.kube_version, self.result.version
+        cluster_minor, server_minor = map(read_minor_version, versions)
+        return bool(cluster_minor and server_minor and cluster_minor != server_minor)
 
     @cached_property
     def _base_refusals(self) -> list[ObjectRefusal]:
