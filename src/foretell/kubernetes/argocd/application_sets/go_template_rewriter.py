@@ -47,6 +47,7 @@ _REPLACED_FUNCTIONS = {
     "fromYaml": 'include "argo.fromYaml" | fromYaml',
     "fromYamlArray": 'include "argo.fromYamlArray" | fromYamlArray',
     "fromJson": 'include "argo.fromJson" | mustFromJson',
+    "tpl": 'include "argo.tpl"',
 }
 """Each replacement takes a list of the arguments. `include` returns text, so some parse that."""
 _STRING_MAPS = (".metadata.labels", ".metadata.annotations", ".values")
@@ -178,8 +179,6 @@ class _ActionRewriter:
         token = self._pending.popleft()
         if _HELM_ONLY_FUNCTION.fullmatch(token):
             raise AgentRejected(f'failed to parse template: function "{token}" not defined')
-        if token == "tpl":  # its text is known only at run time, and so can't be rewritten
-            raise NotRenderable("the function tpl in a template isn't supported")
         if token != "(":
             return _parse_operand(token)
 

@@ -13,14 +13,17 @@ The result must equal that of `Render.Replace` in applicationset/utils/utils.go 
 import json
 import re
 from base64 import b64decode
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from hashlib import sha256
 from pathlib import Path
 from typing import cast, get_args
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd.application_sets.go_template_rewriter import rewrite_template
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import GoTemplateJob, MissingKey
+from foretell.text.nested import find_strings
 
 GO_TEMPLATE_CHART = Path(__file__).with_name("go_template")
 _ERROR_PREFIX = re.compile(r"(?:>|:\d{1,9}\)?):\s")
@@ -52,6 +55,9 @@ def make_chart_values(jobs: Sequence[GoTemplateJob]) -> dict[str, str]:
         body = rewrite_template(text, jobs[0].missing_key)
         definitions.append('{{ define "' + name + '" }}' + body + "{{ end }}")
 
+    if any("tpl" in text for text in templates):
+        definitions += _define_texts_for_tpl(jobs)
+
     calls = []
     for job in jobs:
         template_names = [names[text] for text in job.templates]
@@ -61,6 +67,16 @@ def make_chart_values(jobs: Sequence[GoTemplateJob]) -> dict[str, str]:
         "program": "".join(definitions) + '{{ include "argo.run" . }}',
         "jobs": json.dumps(calls),
     }
+
+
+def _define_texts_for_tpl(jobs: Sequence[GoTemplateJob]) -> Iterator[str]:
+    """Rewrite each parameter that `tpl` may get. Helm parses it only if that happens."""
+    texts = {text for job in jobs for text in find_strings(json.loads(job.parameters))}
+    for text in sorted(text for text in texts if "{{" in text):
+        with suppress(AgentRejected, NotRenderable):  # it may be meant for another tool
+            body = json.dumps(rewrite_template(text, jobs[0].missing_key), ensure_ascii=False)
+            name = f"argo.tpl.{sha256(text.encode()).hexdigest()}"
+            yield '{{ define "' + name + '" }}{{ tpl ' + body + " . }}{{ end }}"
 
 
 def read_chart_output(output: str) -> list[list[str]]:
@@ -74,5 +90,10 @@ def read_chart_output(output: str) -> list[list[str]]:
 
 
 def describe_template_error(message: str) -> str:
-    """Return the reason in helm's error, without the template that helm quotes in front of it."""
+    """Return the reason in helm's error, without the template that helm quotes in front of it.
+
+    Raises NotRenderable if `tpl` got a text that wasn't rewritten.
+    """
+    if 'no template "argo.tpl.' in message:
+        raise NotRenderable("tpl is supported only for a valid template that a parameter holds")
     return f"failed to execute go template: {_ERROR_PREFIX.split(message)[-1].strip()}"

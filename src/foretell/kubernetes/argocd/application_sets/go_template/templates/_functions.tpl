@@ -62,3 +62,12 @@
 {{- define "argo.fromJson" }}
   {{- hasKey (last . | printf `{"value": %s}` | fromJson) "value" | ternary (last .) "null" }}
 {{- end }}
+
+{{/* Takes a text and its data. go_templates.py has defined the rewritten text under its digest. */}}
+{{- define "argo.tpl" }}
+  {{- if contains "{{" (first .) }}
+    {{- include (first . | sha256sum | printf "argo.tpl.%s") (last .) }}
+  {{- else }}
+    {{- first . | replace "<no value>" "" }}
+  {{- end }}
+{{- end }}
