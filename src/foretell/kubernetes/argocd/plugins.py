@@ -7,13 +7,18 @@ Many plug-ins only wrap Helm or Kustomize. Users declare such an *equivalent* in
         helm: {valueFiles: [$ARGOCD_ENV_STAGE.yaml]}
 
 If an Application passes the plug-in an input that the equivalent never uses, the real output may
-differ from ours, so that input is reported.
+differ from ours, so that input is reported, unless the equivalent lists it in `ignoredEnv`.
 """
 
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
+from typing import Any
 
 from foretell.errors import NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
+from foretell.kubernetes.ci_scripts.command_parser import parse_arguments
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource
@@ -21,6 +26,10 @@ from foretell.prose import compose
 from foretell.reasons import Reason
 
 _ENV_PREFIX = "ARGOCD_ENV_"
+_WHOLE_VARIABLE = re.compile(r"\$(?:ARGOCD_\w++|\{ARGOCD_\w++\})")
+_PLAIN_PATH = re.compile(r"[\w.][\w./@+=-]*+")
+"""Argo CD reads a glob, a URL or an absolute path in `valueFiles` in other ways than helm does."""
+_HELM_OPTIONS = ("--values", "--set", "--set-string", "--set-file", "--namespace")
 
 
 def find_equivalent(source: ArgoSource, plugin: Fields) -> Fields:
@@ -50,8 +59,52 @@ def add_plugin_variables(environment: BuildEnvironment, source: ArgoSource, plug
         environment.values[_ENV_PREFIX + entry.get_str("name")] = value
 
 
-def check_plugin_inputs(plugin: Fields, environment: BuildEnvironment) -> list[RenderProblem]:
-    """Report the plug-in's `parameters`, and each `env` entry that was never substituted.
+def expand_helm_options(helm: Fields, environment: BuildEnvironment) -> Fields:
+    """Return an equivalent's `helm` as an Application would write it, without `args`.
+
+    Raises NotRenderable if `args` has an option without such a field.
+    """
+    fields = dict(helm.value)
+    for key in ("values", "releaseName"):
+        if _WHOLE_VARIABLE.fullmatch(helm.get_str(key)):
+            fields[key] = environment.substitute(helm.get_str(key))
+
+    # `HelmOptions` substitutes variables again, which a shell doesn't.
+    words = environment.substitute(helm.get_str("args")).replace("$", "$$").split()
+    positional, options, switches = parse_arguments(words)
+    files = [*options["--values"], *(text.partition("=")[2] for text in options["--set-file"])]
+    is_supported = {*options, *switches} <= {*_HELM_OPTIONS, "--include-crds"}
+    if positional or not is_supported or not all(map(_PLAIN_PATH.fullmatch, files)):
+        # The words may be secret.
+        message = compose("{}args has an unsupported option or path", helm.prefix).advise(
+            "Use only --include-crds and {}, with relative paths", ", ".join(_HELM_OPTIONS)
+        )
+        raise NotRenderable(message, Reason.PLUGIN)
+
+    fields["valueFiles"] = [*helm.get_strs("valueFiles"), *options["--values"]]
+    for key, entry in _list_parameters(options):
+        fields[key] = [*fields.get(key, ()), entry]
+    if options["--namespace"]:
+        fields["namespace"] = options["--namespace"][-1]
+    if switches:
+        fields["skipCrds"] = False
+    return replace(helm, value=fields)
+
+
+def _list_parameters(options: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, dict[str, Any]]]:
+    for option in ("--set", "--set-string", "--set-file"):
+        for assignment in options[option]:
+            name, _, value = assignment.partition("=")
+            if option == "--set-file":
+                yield "fileParameters", {"name": name, "path": value}
+            else:
+                yield "parameters", {"name": name, "value": value, "forceString": option != "--set"}
+
+
+def check_plugin_inputs(
+    plugin: Fields, environment: BuildEnvironment, ignored_env: Sequence[str]
+) -> list[RenderProblem]:
+    """Report the plug-in's `parameters`, and each `env` entry that is neither used nor ignored.
 
     Raises NotRenderable if `$KUBE_VERSION` was substituted, but isn't configured.
     """
@@ -62,9 +115,14 @@ def check_plugin_inputs(plugin: Fields, environment: BuildEnvironment) -> list[R
         )
 
     names = (entry.get_str("name") for entry in plugin.get_maps("env"))
-    ignored = [f"env {name}" for name in names if _ENV_PREFIX + name not in environment.used]
+    unused = [
+        f"env {name}"
+        for name in names
+        if _ENV_PREFIX + name not in environment.used
+        and not any(fnmatchcase(name, pattern) for pattern in ignored_env)
+    ]
     if plugin.value.get("parameters"):
-        ignored.append("parameters")
+        unused.append("parameters")
     return [
         RenderProblem(
             f"the Application sets {plugin.prefix}{name}, but the inventory's entry in `plugins` "
@@ -72,5 +130,5 @@ def check_plugin_inputs(plugin: Fields, environment: BuildEnvironment) -> list[R
             Reason.PLUGIN,
             lacks_objects=False,
         )
-        for name in ignored
+        for name in unused
     ]

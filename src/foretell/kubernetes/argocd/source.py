@@ -25,6 +25,7 @@ from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
 from foretell.kubernetes.argocd.plugins import (
     add_plugin_variables,
     check_plugin_inputs,
+    expand_helm_options,
     find_equivalent,
 )
 from foretell.kubernetes.helm.files.archives import read_chart_files
@@ -282,9 +283,12 @@ class _ToolResolver(Frozen):
         add_plugin_variables(self.environment, self.source, plugin)
 
         tool = "jsonnet" if "jsonnet" in equivalent else _choose_tool(equivalent, self.files)
-        resolved = self.resolve_tool(tool, equivalent.get_map(tool))
+        options = equivalent.get_map(tool)
+        if tool == "helm":
+            options = expand_helm_options(options, self.environment)
+        resolved = self.resolve_tool(tool, options)
         # The environment has now recorded which variables the tool's options use.
-        problems = check_plugin_inputs(plugin, self.environment)
+        problems = check_plugin_inputs(plugin, self.environment, equivalent.get_strs("ignoredEnv"))
         return replace(resolved, problems=(*resolved.problems, *problems))
 
     def resolve_tool(self, tool: str, options: Fields) -> ResolvedSource:

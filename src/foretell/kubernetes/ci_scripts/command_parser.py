@@ -10,7 +10,7 @@ gives the options `--values values-*.yaml` and `--set image.tag=*`.
 import posixpath
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from itertools import chain, dropwhile, islice
 
@@ -292,7 +292,8 @@ def _parse_command(
     if not tools:
         return None
 
-    positional, options = _parse_arguments(words[tools[-1] + 1 :])
+    arguments = (re.sub(r"\*+", UNKNOWN_TEXT, word) for word in words[tools[-1] + 1 :] if word)
+    positional, options, _ = parse_arguments(arguments)
     positional = list(dropwhile(UNKNOWN_TEXT.__eq__, positional))  # `helm $FLAGS upgrade`
     if verb == "template" and len(positional) == 2:
         positional.insert(1, UNKNOWN_TEXT)  # the release's name is optional
@@ -353,19 +354,23 @@ def find_values_in_variables(text: str) -> Iterator[str]:
     yield from _VALUES_PATH.findall(_VARIABLE.sub(UNKNOWN_TEXT, "\n".join(assigned)))
 
 
-def _parse_arguments(arguments: list[str]) -> tuple[list[str], defaultdict[str, list[str]]]:
-    """Return a command's positional arguments, and the values of its options."""
-    positional = []
+def parse_arguments(
+    arguments: Iterable[str],
+) -> tuple[list[str], defaultdict[str, list[str]], list[str]]:
+    """Return a command's positional arguments, the values of its options, and its switches."""
+    positional, switches = [], []
     options = defaultdict[str, list[str]](list)
-    words = (re.sub(r"\*+", UNKNOWN_TEXT, word) for word in arguments if word)
+    words = iter(arguments)
     for word in words:
         name, has_value, value = word.partition("=")
         name = _SHORT_OPTIONS.get(name, name)
         if name in _OPTIONS_WITH_VALUE:
             options[name] += _split_list(name, value if has_value else next(words, ""))
-        elif not word.startswith("-"):
+        elif word.startswith("-"):
+            switches.append(word)
+        else:
             positional.append(word)
-    return positional, options
+    return positional, options, switches
 
 
 def _split_list(option: str, text: str) -> list[str]:

@@ -22,6 +22,7 @@ from foretell.kubernetes.helm.config import (
 )
 
 _Tool = Literal["kustomize", "helm", "directory", "jsonnet"]
+_Equivalent = dict[Literal[_Tool, "ignoredEnv"], dict[str, Any] | list[str]]
 
 
 class ReleaseConfig(BaseModel):
@@ -149,7 +150,7 @@ class DirectoryConfig(BaseModel):
     them."""
     cluster_secrets: list[OneLine] = Field(default=[], max_length=1000)
     """Paths in the repository that contain Argo CD's cluster Secrets."""
-    plugins: dict[str, _Tool | dict[_Tool, dict[str, Any]]] = {}
+    plugins: dict[str, _Tool | _Equivalent] = {}
     """Maps each Argo CD plug-in to a tool that renders the same objects."""
     timeout: Duration = timedelta(seconds=60)
     """The limit on the CPU time of one run of a tool. Default: `60s`."""
