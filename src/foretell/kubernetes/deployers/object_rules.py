@@ -10,7 +10,13 @@ from functools import partial
 
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import CrdPolicy, DeployerRules, DeployTool
-from foretell.kubernetes.objects.identity import CRD, NAMESPACE, KubeObject, read_group_kind
+from foretell.kubernetes.objects.identity import (
+    CRD,
+    NAMESPACE,
+    GroupKind,
+    KubeObject,
+    read_group_kind,
+)
 from foretell.model.results.change import INSTALL_ONLY
 from foretell.text.nested import find_strings, get_map
 
@@ -18,6 +24,9 @@ _HELM_HOOK = "helm.sh/hook"
 _RESOURCE_POLICY = "helm.sh/resource-policy"
 _SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
 _KEEP = "resource-policy: keep"
+# `coreExcludedResources` in util/settings/resources_filter.go (Argo CD 3.6.7).
+_EXCLUDED_GROUPS = ("events.k8s.io", "metrics.k8s.io")
+_EXCLUDED_KINDS = (("", "Event"), ("coordination.k8s.io", "Lease"))
 
 
 class ObjectRules(Frozen):
@@ -242,13 +251,16 @@ def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> Obj
     `shouldBeDeleted` in controller/appcontroller.go (Argo CD 3.5.13). See also `CompareAppState`
     for `IgnoreExtraneous`, and docs/user-guide/sync-options.md for `confirm`.
     """
+    kind = read_group_kind(manifest)
+    if reason := _find_exclusion(deployer_rules, kind):
+        return ObjectRules(no_apply=reason, no_prune=reason, no_cascade=reason)
+
     hook_types = _split_annotation(manifest, "argocd.argoproj.io/hook")
     if hook_types == ["Skip"]:
         return ObjectRules(no_apply="hook: Skip", no_prune="hook: Skip", no_cascade="hook: Skip")
 
     # Argo CD also runs Helm's hooks, except for `crd-install`.
     is_hook = bool(hook_types) or _get_annotation(manifest, _HELM_HOOK) not in ("", "crd-install")
-    kind = read_group_kind(manifest)
     options = _SyncOptions(_split_annotation(manifest, _SYNC_OPTIONS), deployer_rules.sync_options)
 
     if kind == CRD:  # reposerver/repository/repository.go gives it no tracking annotation
@@ -275,6 +287,19 @@ def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> Obj
         has_replace_option=options.has_replace and kind not in (CRD, NAMESPACE) and not is_hook,
         is_sync_hook=is_hook,
     )
+
+
+def _find_exclusion(deployer_rules: DeployerRules, kind: GroupKind) -> str:
+    """Return why Argo CD ignores a kind, or "". `argocd/exclusions.py` reads the settings."""
+    group, name = kind
+    if group in _EXCLUDED_GROUPS or kind in _EXCLUDED_KINDS:
+        return "Argo CD ignores this kind"
+    if any(pattern.matches(group, name) for pattern in deployer_rules.excluded):
+        return "argocd-cm has its kind in resource.exclusions"
+    included = deployer_rules.included
+    if included and not any(pattern.matches(group, name) for pattern in included):
+        return "argocd-cm lacks its kind in resource.inclusions"
+    return ""
 
 
 def _read_rules_of_any_tool(deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:

@@ -24,6 +24,7 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.deployers.chart_versions import ChartVersion
 from foretell.kubernetes.objects.identity import Identity, KubeObject
 from foretell.prose import ObjectKey
+from foretell.text.globs import Dialect, matches_glob
 
 _NO_CHART = ChartVersion()
 
@@ -73,6 +74,23 @@ class IgnoredFields(Frozen):
     annotations: str = ""
 
 
+class KindPattern(Frozen):
+    """An entry of Argo CD's `resource.exclusions`. An empty list matches everything.
+
+    Attributes:
+        groups: Globs, in which "" is the core group.
+        kinds: Names, or `*`.
+    """
+
+    groups: tuple[str, ...] = ()
+    kinds: tuple[str, ...] = ()
+
+    def matches(self, group: str, kind: str) -> bool:
+        has_kind = not self.kinds or "*" in self.kinds or kind in self.kinds
+        globs = self.groups or ("*",)
+        return has_kind and any(matches_glob(group, glob, Dialect.GOBWAS) for glob in globs)
+
+
 class DeployerRules(Frozen):
     """The settings of a deployer. The defaults describe `helm upgrade --install`.
 
@@ -93,6 +111,8 @@ class DeployerRules(Frozen):
         managed_namespace: The Namespace that Argo CD applies for `managedNamespaceMetadata`.
         syncs_applications: An ApplicationSet starts the syncs of its Applications itself.
         sync_options: Argo CD's options for the whole Application, such as `Replace=true`.
+        excluded, included: Argo CD ignores the excluded kinds. If any are included, it ignores
+            all others too.
         applies_only_crds: Objects of other kinds in a chart's `crds/` are ignored.
         takes_ownership: Existing objects are adopted, as with Helm's `--take-ownership`.
         ownership_hint: Instructions for turning on `takes_ownership`.
@@ -117,6 +137,8 @@ class DeployerRules(Frozen):
     ignored: tuple[IgnoredFields, ...] = ()
     sync_options: tuple[str, ...] = ()
     syncs_applications: bool = False
+    excluded: tuple[KindPattern, ...] = ()
+    included: tuple[KindPattern, ...] = ()
 
     # Only for Helm:
     install_crds: CrdPolicy = CrdPolicy.CREATE

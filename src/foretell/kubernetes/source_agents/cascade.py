@@ -17,9 +17,10 @@ these fields of each deployer's `ReleaseObjects`, each with a reason for the rep
     no_cascade   the deployer is removed, but its objects stay
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from foretell.frozen import Frozen, replace
+from foretell.kubernetes.argocd.exclusions import add_exclusions, is_settings_map
 from foretell.kubernetes.deployers.changes import DeployerChange, pair_deployers
 from foretell.kubernetes.deployers.chart_versions import ChartVersion
 from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
@@ -37,6 +38,7 @@ from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RemoteChart
 from foretell.model.results.change import Effect
+from foretell.model.sides import Sides
 from foretell.prose import ObjectKey
 from foretell.system.isolation.sandbox import Isolation
 
@@ -143,13 +145,16 @@ def _read_deployers(
     # directory once a Kustomization deploys it, as after `flux bootstrap`.
     unfollowed = find_unfollowed(pairs)
     replaced = {render.source.deployed_by for render in pairs.head if render.replaced_by}
+    settings = pairs.sides.map(lambda renders: list(filter(is_settings_map, list_objects(renders))))
     deployers = {}
     for key in base | head:
-        old = _read_release(base[key], unfollowed.head | replaced) if key in base else None
+        old = None
+        if render := base.get(key):
+            old = _read_release(render, unfollowed.head | replaced, settings)
         new = None
         if render := head.get(key):
             new = replace(
-                _read_release(render, unfollowed.base),
+                _read_release(render, unfollowed.base, settings),
                 is_empty=key not in non_empty and not render.problems,
                 has_changed_files=render.source.deployed_by in with_changed_files,
                 has_other_changes=key in with_other_changes,
@@ -158,11 +163,19 @@ def _read_deployers(
     return deployers
 
 
-def _read_release(render: Render, one_sided: Collection[ObjectKey | None]) -> ReleaseObjects:
+def _read_release(
+    render: Render,
+    one_sided: Collection[ObjectKey | None],
+    argo_settings: Sides[Sequence[RenderedObject]],
+) -> ReleaseObjects:
     """Return a deployer's release with the rendered chart, or else the chart name in its spec."""
     assert render.source.rules
     is_one_sided = render.source.deployed_by in one_sided
     release = replace(render.source.rules, charts=render.charts, is_one_sided=is_one_sided)
+    if (deployer := render.source.deployer) and deployer.kind == "Application":
+        rules = add_exclusions(release.deployer_rules, deployer, argo_settings)
+        release = replace(release, deployer_rules=rules)
+
     spec = render.source.helm_release
     if spec and render.charts:
         return replace(release, chart=render.charts[0])

@@ -60,6 +60,7 @@ class RenderReason(StrEnum):
     CLUSTERS = "it may define a cluster of Argo CD"
     DELETED_SCOPE = "it may have objects of a deleted Namespace or CRD"
     PROJECT = "it may define the project of a changed Application"
+    EXCLUSIONS = "it may have settings by which Argo CD ignores a changed object"
     APIS = "it may define a CRD, and a chart asks for the cluster's APIs"
     RULES = "a mandatory rule reads all objects"
     POLICIES = "it may have admission policies, or exempt objects from them"

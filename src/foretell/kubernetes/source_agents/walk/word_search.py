@@ -13,6 +13,7 @@ import posixpath
 import re
 from collections.abc import Iterable
 
+from foretell.kubernetes.argocd.exclusions import find_filter_words
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.validation.policy_groups import find_policy_groups, may_read_any
 from foretell.kubernetes.flux.references import (
@@ -22,10 +23,11 @@ from foretell.kubernetes.flux.references import (
     FluxReference,
 )
 from foretell.kubernetes.inputs import TokenIndex
-from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH
+from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH, GroupKind
 from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.model.inputs.inventory import CLUSTER_LABEL
+from foretell.text.globs import matches_wildcards
 
 _DIRECTORY_DEPLOYER_API = re.compile(
     rb"""
@@ -107,6 +109,20 @@ def may_define_clusters(source: TokenIndex) -> bool:
     """Return whether a source may have an Argo CD cluster Secret, or Helm values for one."""
     has_label = source.mentions(CLUSTER_LABEL, "cluster") and source.has_match(_CLUSTER_LABEL)
     return has_label or source.mentions("clusterCredentials")
+
+
+def may_exclude_any(kinds: Iterable[GroupKind], source: TokenIndex) -> bool:
+    """Return whether a source may have settings by which Argo CD ignores one of these kinds.
+
+    Argo CD's own manifests are slow to render, so the settings must name the kind or its group.
+    """
+    if not (source.mentions("resource.exclusions") or source.mentions("resource.inclusions")):
+        return False
+    words = source.extract(find_filter_words) - {"*"}
+    return "resource.inclusions" in words or any(
+        kind in words or any(matches_wildcards(group, word) for word in words)
+        for group, kind in kinds
+    )
 
 
 def may_install_chart(names: Iterable[str], source: TokenIndex) -> bool:

@@ -1,0 +1,131 @@
+"""Argo CD's excluded resources, the `tpl` of its templates, and plug-ins that wrap Helm."""
+
+import json
+from typing import Any
+
+import pytest
+
+from foretell.model.diagnostic import is_unknown
+from foretell.model.results.result import Done
+from foretell.reasons import Reason
+from tests.support.canary import assert_absent
+from tests.support.kubernetes.deployers import ROOT, application, application_set
+from tests.support.kubernetes.gitops import CANARY, CHART, Planner, join_details, manifest
+
+ENDPOINTS = {"apiGroups": ["", "discovery.*"], "kinds": ["Endpoints"]}
+APPLICATIONS = application(path="app") + application("argo", path="argo")
+VAULT = {
+    "helm": {"args": "$ARGOCD_ENV_HELM_ARGS", "values": "${ARGOCD_ENV_HELM_VALUES}"},
+    "ignoredEnv": ["AVP_*"],
+}
+
+
+def settings(namespace: str = "default", **filters: Any) -> dict[str, str]:
+    data = {f"resource.{key}": json.dumps(entries) for key, entries in filters.items()}
+    metadata = {"name": "argocd-cm", "namespace": namespace}
+    content = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+    return {"argo/cm.json": json.dumps(content)}
+
+
+def objects(version: str) -> dict[str, str]:
+    kinds = ("Endpoints", "ConfigMap", "Event")
+    return {"app/all.yaml": "".join(manifest(kind, "a", data={"a": version}) for kind in kinds)}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "skipped"),
+    [
+        (settings(exclusions=[ENDPOINTS]), {}, {"Endpoints"}),
+        (settings(exclusions=[ENDPOINTS | {"clusters": ["*.svc"]}]), {}, {"Endpoints"}),
+        (settings(inclusions=[ENDPOINTS]), {}, {"ConfigMap"}),
+        (settings(exclusions=[ENDPOINTS | {"clusters": ["https://other.test"]}]), {}, set()),
+        (settings("other-argo", exclusions=[ENDPOINTS]), {}, set()),
+        (settings(), settings(exclusions=[ENDPOINTS]), set()),
+        (settings(exclusions=["Endpoints"]), {}, set()),
+    ],
+)
+async def test_an_excluded_kind_is_shown_as_not_applied(
+    planner: Planner, before: dict[str, str], after: dict[str, str], skipped: set[str]
+) -> None:
+    """Source: `IsExcludedResource` in util/settings/resources_filter.go (Argo CD 3.6.7)."""
+    done = await planner.commit({ROOT: APPLICATIONS} | objects("1") | before, objects("2") | after)
+
+    changes = [change for result in done.results for change in result.resources]
+    applied = {change.kind: change.is_applied for change in changes if change.name == "a"}
+    assert applied == {kind: kind not in skipped for kind in ("Endpoints", "ConfigMap")} | {
+        "Event": False
+    }
+
+
+async def plan_set(planner: Planner, name: str, **element: str) -> Done:
+    generator = {"list": {"elements": [{"team": "Red_Team", **element}]}}
+    root = application_set(generator, name, "app", goTemplate=True)
+    return await planner.commit({ROOT: ""} | objects("1"), {ROOT: root})
+
+
+async def test_tpl_evaluates_a_parameter_with_the_functions_of_argo_cd(planner: Planner) -> None:
+    """Source: `tplFun` in applicationset/utils/template_functions.go (Argo CD 3.6.7)."""
+    done = await plan_set(
+        planner,
+        "{{ tpl .outer . }}-{{ tpl .plain . }}",
+        outer='{{ tpl .inner . }}{{ .missing.key }}{{ "-a" }}',
+        inner="{{ normalize .team }}",
+        plain="b",
+        for_helm="{{ include `a` . }}",
+        for_prometheus="{{ humanize $value }}",
+    )
+
+    assert not done.failure
+    assert "name: red-team-a-b" in done.results[0].proposed
+
+
+async def test_tpl_for_a_computed_text_is_unknown(planner: Planner) -> None:
+    done = await plan_set(planner, "{{ tpl (print .a `b`) . }}", a="{{ .team }}")
+
+    assert not done.failure
+    assert "tpl is supported only" in join_details(done, Reason.UNSUPPORTED)
+
+
+def with_plugin(**variables: str) -> dict[str, str]:
+    env = [{"name": name, "value": value} for name, value in variables.items()]
+    return {ROOT: application(path="charts/web", plugin={"name": "vault", "env": env})}
+
+
+async def test_a_plugin_takes_the_options_of_helm_from_a_variable(planner: Planner) -> None:
+    """Source: "With Helm" in the usage guide of argocd-vault-plugin."""
+    deployer = with_plugin(
+        HELM_ARGS="-f prod.yaml --set b=$$x,c=1 --set-string=d=2 --include-crds",
+        HELM_VALUES="e: inline",
+        AVP_SECRET="vault",
+    )
+    values = "{{ with .Values }}{{ list .a .b .c .d .e | toJson | squote }}{{ end }}"
+    template = manifest("ConfigMap", "all") + f"data:\n  all: {values}\n"
+    files = CHART | deployer | {"charts/web/templates/all.yaml": template}
+
+    done = await planner.commit(
+        files | {"charts/web/prod.yaml": "a: old"},
+        {"charts/web/prod.yaml": "a: new"},
+        plugins={"vault": VAULT},
+    )
+
+    assert not is_unknown(done.diagnostics)
+    assert '["new","$x",1,"2","inline"]' in done.results[0].proposed
+
+
+@pytest.mark.parametrize(
+    ("variables", "message"),
+    [
+        ({"HELM_ARGS": f"--post-renderer {CANARY}"}, "unsupported option"),
+        ({"HELM_ARGS": f"--set a={CANARY} --no-hooks"}, "unsupported option"),
+        ({"HELM_ARGS": "-f /etc/hostname"}, "unsupported option or path"),
+        ({"STAGE": "prod"}, "env STAGE"),
+    ],
+)
+async def test_other_input_of_a_plugin_is_unknown(
+    planner: Planner, variables: dict[str, str], message: str
+) -> None:
+    edits = {"charts/web/values.yaml": "a: new"}
+    done = await planner.commit(CHART | with_plugin(**variables), edits, plugins={"vault": VAULT})
+
+    assert message in join_details(done, Reason.PLUGIN)
+    assert_absent(CANARY, done.message)
