@@ -126,7 +126,7 @@ class Reason(StrEnum):
     UNSUPPORTED = "unsupported", _HIDDEN, "a feature isn't supported"
     """Your files use a field, an option or a tool that Foretell doesn't support.
 
-    `spec.upgrade.preserveValues isn't supported`
+    `spec.inputsFrom isn't supported`
 
     Review the effect of the change yourself."""
     UNKNOWN_FIELD = "unknown-field", _HIDDEN, "a field is unknown", "Check the field's spelling"

@@ -148,6 +148,11 @@ class CheckoutProvider:
         repository = self._require_allowed(parse_url_or_path(url))
         return await self._checkouts.resolve(repository, revision)
 
+    async def list_tags(self, url: str, *, plan_id: str) -> list[str]:
+        """Return the names of a repository's tags. Calls with one `plan_id` share the list."""
+        checkouts, repository = self._open_repo_url(url, checkout=None)
+        return await checkouts.list_tags(repository, plan_id)
+
     async def fetch(self, url: str, sha: str) -> Path:
         """Return a repository on this machine that has the commit."""
         repository = self._require_allowed(parse_url_or_path(url))

@@ -303,7 +303,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
         )
     },
     Reason.UNSUPPORTED: {
-        "field": adding(release(upgrade={"preserveValues": True}), CHART),
+        "field": adding(application(tagPrefix="web/")),
         "local-url": adding(application(repoURL="file:///etc")),
     },
     Reason.UNKNOWN_FIELD: {"typo": adding(application(directory={"recursive": True}))},

@@ -14,7 +14,7 @@ tests/real/kubernetes/argocd/test_allow_lists.py compares the lists with the CRD
 from collections.abc import Iterable
 
 from foretell.kubernetes.sources.allow_lists import AllowList, UnlistedField
-from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.known_versions import ARGO_CD
@@ -104,7 +104,10 @@ APPLICATION_SET = AllowList(
 
 
 def describe_undeclared(fields: Iterable[UnlistedField]) -> list[RenderProblem]:
-    """Report each unlisted field, which is a typo or comes from a newer Argo CD."""
+    """Report each unlisted field, which is a typo or comes from a newer Argo CD.
+
+    A typo has no effect. Any other field may change how the source's files are rendered.
+    """
     return [
         RenderProblem(
             compose("{} isn't a field of {}", field.path, ARGO_CD.title).advise(
@@ -112,6 +115,7 @@ def describe_undeclared(fields: Iterable[UnlistedField]) -> list[RenderProblem]:
             ),
             Reason.UNKNOWN_FIELD,
             lacks_objects=False,
+            scope=ProblemScope.SPEC if field.fix else ProblemScope.SOURCE,
         )
         for field in fields
     ]

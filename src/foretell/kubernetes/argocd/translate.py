@@ -27,6 +27,7 @@ from foretell.kubernetes.argocd.spec import (
     SourceType,
     widen_glob,
 )
+from foretell.kubernetes.helm.version_ranges import is_range
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -134,7 +135,12 @@ def _read_location(source: ApplicationSource, prefix: str) -> GitPath | RemoteCh
 
     if source.path.startswith("/") or not (source.path or source.ref):
         raise AgentRejected(f"{prefix}path: expected a relative path, or else a chart")
-    return GitPath(source.path, url, revision)
+    return GitPath(source.path, url, revision, is_range=_is_version_range(revision))
+
+
+def _is_version_range(revision: str) -> bool:
+    """See `MaxVersion` in util/versions/tags.go. `1.x` doesn't count, as it's a common branch."""
+    return is_range(revision) and any(character in revision for character in "*^~<>= ")
 
 
 def _read_refs(sources: Mapping[str, ApplicationSource]) -> dict[str, GitPath | RemoteChart]:

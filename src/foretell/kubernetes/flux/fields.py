@@ -6,6 +6,8 @@ deployed objects, `unsupported` ones make the result Unknown, and other keywords
 tests/real/kubernetes/flux/test_crds.py compares these lists with the real CRDs.
 """
 
+import re
+
 from foretell.errors import NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.sources.allow_lists import AllowList, UndeclaredField
@@ -80,9 +82,8 @@ _HELM_RELEASE = AllowList(
         irrelevant="deletionPropagation disableHooks disableWait keepHistory timeout"
     ),
     upgrade=AllowList(
-        f"{_INSTALL_OR_UPGRADE} chartNameChangeStrategy force",
+        f"{_INSTALL_OR_UPGRADE} chartNameChangeStrategy force preserveValues",
         irrelevant=f"{_IRRELEVANT_HELM_OPTIONS} cleanupOnFail",
-        unsupported="preserveValues",
         remediation=AllowList(irrelevant=f"{_REMEDIATION} strategy"),
     ),
     valuesFrom=AllowList("kind literal name optional targetPath valuesKey"),
@@ -91,7 +92,7 @@ _GIT_REPOSITORY = AllowList(
     "ignore recurseSubmodules sparseCheckout suspend url",
     irrelevant=f"{_CONNECTION} proxySecretRef serviceAccountName verify",
     include=AllowList("fromPath toPath", repository=_NAME),
-    ref=AllowList("branch commit name tag", unsupported="semver"),
+    ref=AllowList("branch commit name semver tag"),
 )
 _HELM_CHART = AllowList(
     f"{_CHART} suspend",
@@ -171,9 +172,12 @@ def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
     release = (FLUX_OPERATOR if flux_object.kind == "ResourceSet" else FLUX).title
     for field in unlisted:
         if field.fix and not drops_field:
-            raise UndeclaredField(
+            error = UndeclaredField(
                 f"{field.path}: field not declared in schema of {release}. {field.fix}"
             )
+            keys = re.sub(r"\[\d++\]", "", field.path.removeprefix(prefix)).split(".")
+            error.schema_path = flux_object.kind, *keys
+            raise error
     message = compose("{} isn't a field of {}", unlisted[0].path, release)
     fix = unlisted[0].fix
     raise NotRenderable(message.advise("{}", fix) if fix else message, Reason.UNKNOWN_FIELD)

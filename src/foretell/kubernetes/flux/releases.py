@@ -81,6 +81,7 @@ def read_helm_release(deployer: RenderedObject, objects: Sequence[RenderedObject
         version_stand_in=chart.version_stand_in,
         is_from_oci_repository=chart.is_oci_repository,
         tracks_digest=chart.is_oci_repository and _tracks_digests(resolver),
+        reuses_values=spec.get_map("upgrade").get_bool("preserveValues"),
     )
     return replace(
         make_deploy_spec(release, spec, release.namespace),

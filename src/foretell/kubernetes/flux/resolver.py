@@ -193,9 +193,12 @@ def _read_git_path(spec: Fields, path: str) -> GitPath:
     """Return a path in a GitRepository, at the field of its `ref` that takes precedence."""
     url = spec.get_str("url")
     ref = spec.get_map("ref")
-    tag = f"refs/tags/{ref.get_str('tag')}" if ref.get_str("tag") else ""
-    if revision := ref.get_str("commit") or ref.get_str("name") or tag:
+    if revision := ref.get_str("commit") or ref.get_str("name"):
         return GitPath(path, url, revision)
+    if versions := ref.get_str("semver"):
+        return GitPath(path, url, versions, is_range=True)
+    if tag := ref.get_str("tag"):
+        return GitPath(path, url, f"refs/tags/{tag}")
 
     branch = ref.get_str("branch")
     return GitPath(path, url, branch, is_branch=bool(branch))

@@ -187,7 +187,13 @@ def make_problem(
     if isinstance(error, NotRenderable):
         return RenderProblem.from_error(error)
     if isinstance(error, UndeclaredField):
-        return RenderProblem(str(error), Reason.OLD_ERROR, is_error=True, cause=FluxCheck.SCHEMA)
+        return RenderProblem(
+            str(error),
+            Reason.OLD_ERROR,
+            is_error=True,
+            cause=FluxCheck.SCHEMA,
+            schema_path=error.schema_path,
+        )
 
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = (

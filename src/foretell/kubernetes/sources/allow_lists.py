@@ -16,7 +16,9 @@ _LONG_NAME = 10
 
 
 class UndeclaredField(AgentRejected):
-    """A Flux object has a misspelled or misplaced field."""
+    """A Flux object has a misspelled or misplaced field. `schema_path` starts with its kind."""
+
+    schema_path: tuple[str, ...] = ()
 
 
 class UnlistedField(Frozen):

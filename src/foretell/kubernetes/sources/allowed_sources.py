@@ -81,7 +81,7 @@ def is_unlisted(location: GitPath, config: DirectoryConfig) -> bool:
 
 def _require_pin(location: GitPath) -> None:
     """Refuse another branch of the planned repository. A commit or tag is allowed."""
-    if not find_pin(location):
+    if not _is_tag_or_commit(location):
         raise NotRenderable(
             compose("the source tracks {}", location.revision).advise(
                 "If you merge into that branch, set `discovery.branch`, or the agent's `branch` "
@@ -91,6 +91,10 @@ def _require_pin(location: GitPath) -> None:
         )
 
 
+def _is_tag_or_commit(location: GitPath) -> bool:
+    return location.is_range or bool(find_pin(location))
+
+
 def _check_unlisted(
     location: GitPath, url: Url, config: DirectoryConfig, *, allows_unlisted: bool, root: Path
 ) -> None:
@@ -98,7 +102,7 @@ def _check_unlisted(
     # It may be a mirror of the planned repository, whose branch lacks the pull request's changes.
     # So fetch it only at a commit or tag, or if there is evidence that it's another repository.
     is_other_over_http = url.scheme in HTTP_SCHEMES and _is_other_repository(location, config, root)
-    if allows_unlisted and (find_pin(location) or is_other_over_http):
+    if allows_unlisted and (_is_tag_or_commit(location) or is_other_over_http):
         return
 
     raise NotRenderable(

@@ -19,6 +19,7 @@ from foretell.errors import AgentError, NotRenderable
 from foretell.kubernetes.helm.cache import unpack_artifact
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
+from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, find_newest
 from foretell.kubernetes.sources.allowed_sources import (
     AllowedChart,
     authorize_chart,
@@ -39,6 +40,7 @@ from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.digest import digest
 from foretell.model.inputs.context import Checkout
 from foretell.model.results.round_facts import RemoteVersion
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.net.allowed_servers import Network
@@ -95,7 +97,10 @@ class SourceFetcher:
             return await self._unpack(location.archive, location.path)
 
         revision = location.revision or "HEAD"
-        if location.is_branch:
+        tag = await self._find_newest_tag(url, revision) if location.is_range else ""
+        if tag:
+            revision = f"refs/tags/{tag}"
+        elif location.is_branch:
             revision = f"refs/heads/{revision}"
 
         async def fetch() -> Path:
@@ -107,8 +112,20 @@ class SourceFetcher:
         with wait_for_git():
             root = await self._fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
         short_commit = root.name[:7]  # a checkout is named after its commit
-        self._fetched.add(describe_remote(location, short_commit))
+        self._fetched.add(describe_remote(location, tag or short_commit))
         return root
+
+    async def _find_newest_tag(self, url: str, versions: str) -> str:
+        """Raises NotRenderable if no tag is in the range, because it may be pushed later."""
+        name = str(parse_url_or_path(url))
+        list_tags = partial(self.checkouts.list_tags, url, plan_id=self.plan_id)
+        with wait_for_git():
+            tags = await self._fetch_once(name, ["tags", url], list_tags)
+        if tag := find_newest(filter(EXACT_VERSION.fullmatch, tags), versions):
+            return tag
+        raise NotRenderable(
+            compose("{} has no tag in the range {}", name, versions), Reason.NOT_FETCHED
+        )
 
     async def _unpack(self, artifact: RemoteChart, path: str) -> Path:
         """Return a directory with the files of an OCI artifact, from which `path` will be read."""
@@ -203,7 +220,7 @@ class SourceFetcher:
         self._fetched.add(describe_remote(file, f"sha256:{sha256(content).hexdigest()[:12]}"))
         return content
 
-    async def _fetch_once[F: (Path, bytes, PulledChart)](
+    async def _fetch_once[F: (Path, bytes, PulledChart, list[str])](
         self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[F]]
     ) -> F:
         """Call `fetch` once per run and `key`. `name` describes the remote in error messages.

@@ -40,6 +40,8 @@ class ProblemScope(StrEnum):
     """All inputs of the source."""
     BUILD = "build"
     """All inputs of the source, except for the manifests of its other objects."""
+    SPEC = "spec"
+    """Only the deployer's own fields."""
     FILE = "file"
     """Only the problem's `file`."""
     FINGERPRINT = "fingerprint"
@@ -219,6 +221,7 @@ class RenderProblem:
         fingerprint: A digest of the unreadable text, which shows whether a pull request edits it.
             The scope `FINGERPRINT` requires it.
         source_index: The entry of `DeploySpec.sources` that it comes from, if only from one.
+        schema_path: For `FluxCheck.SCHEMA`, the object's kind and the keys of the refused field.
     """
 
     message: Text | str
@@ -231,6 +234,7 @@ class RenderProblem:
     fingerprint: str = field(default="", repr=False)
     cause: ProblemCause | None = None
     source_index: int | None = field(default=None, compare=False)
+    schema_path: tuple[str, ...] = ()
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:

@@ -104,7 +104,7 @@ def find_pin(source: Remote) -> str | None:
     'v1.2.3'
     """
     if isinstance(source, GitPath):
-        return source.revision if is_pinned(source.revision) else None
+        return source.revision if is_pinned(source.revision) and not source.is_range else None
 
     directories = require_url(source.url).path.split("/")[:-1]
     if _BRANCH_SEGMENTS.intersection(directories):

@@ -76,6 +76,7 @@ class GitPath(Frozen):
         artifact: The settings that filter the files, if Flux reads them.
         archive: The OCI artifact with the files, if they don't come from git.
         is_branch: `revision` names a branch. Otherwise, git prefers a tag of the same name.
+        is_range: `revision` is a range of versions, which selects the newest tag in it.
     """
 
     path: str
@@ -84,6 +85,7 @@ class GitPath(Frozen):
     artifact: Artifact | None = None
     archive: RemoteChart | None = None
     is_branch: bool = False
+    is_range: bool = False
 
 
 class SourceSpec(Protocol):
@@ -136,6 +138,7 @@ class Release(Frozen):
         version_stand_in: Replaces the build metadata that Flux will give the chart's version.
         is_from_oci_repository: Flux reads the chart from an OCIRepository.
         tracks_digest: Flux then uses the artifact's digest as the build metadata.
+        reuses_values: An upgrade starts from the values of the last one, as with `--reuse-values`.
     """
 
     chart: GitPath | RemoteChart
@@ -167,6 +170,7 @@ class Release(Frozen):
     version_stand_in: str = ""
     is_from_oci_repository: bool = False
     tracks_digest: bool = False
+    reuses_values: bool = False
 
     @property
     def location(self) -> GitPath | RemoteChart:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import overload
 
 from foretell.errors import NotRenderable
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import GitPath, GoTemplateJob, RemoteChart, RemoteFile
@@ -76,7 +76,7 @@ class StepContext:
 
     def open_repository(self, location: GitPath) -> RepositoryReader:
         """Return a reader for the whole repository of `location`."""
-        top = GitPath("", location.url, location.revision, is_branch=location.is_branch)
+        top = replace(location, path="", artifact=None, archive=None)
         root = self.require(top)
         if isinstance(root, PlannedCheckout):
             return self._planned

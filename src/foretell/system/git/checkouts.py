@@ -40,7 +40,7 @@ from foretell.system import cache_entries, tree
 from foretell.system.cache import MIN_EVICTION_AGE, NO_CACHE_LIMIT, CacheLimit
 from foretell.system.cache_errors import explain_write_errors, probe_space
 from foretell.system.cancellation import run_to_completion
-from foretell.system.git.command import make_repository_with_alternates, run_git
+from foretell.system.git.command import decode_lines, make_repository_with_alternates, run_git
 from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
 from foretell.system.git.mirrors import Mirrors, make_directory_name
@@ -188,6 +188,16 @@ class Checkouts:
         except RevisionNotFound:
             return False
         return True
+
+    async def list_tags(self, repository: UrlOrPath, plan_id: str) -> list[str]:
+        """Return the names of all tags. Raises as `resolve` does."""
+        if isinstance(repository, Url):
+            refs = await self._mirrors.get_refs(repository, plan_id)
+            return [ref.removeprefix("refs/tags/") for ref in refs if ref.startswith("refs/tags/")]
+
+        await self._find_objects_dir(repository)  # refuses a repository that isn't allowed
+        command = "for-each-ref", "--format=%(refname:strip=2)", "refs/tags"
+        return decode_lines(await self._open(repository).read(*command, failure="cannot list tags"))
 
     async def fetch(self, repository: UrlOrPath, sha: str) -> Path:
         """Return a repository on this machine that has the commit. Raises as `resolve` does."""

@@ -219,12 +219,6 @@ async def test_a_template_with_an_undefined_function_is_an_error(planner: Planne
     assert 'function "required" not defined' in done.failure
 
 
-async def test_a_template_with_tpl_is_unknown(planner: Planner) -> None:
-    done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, "{{ tpl .name . }}")})
-    assert not done.failure
-    assert list_reasons(done) == [(Reason.UNSUPPORTED, "ApplicationSet/default/web")]
-
-
 async def test_a_template_with_a_random_value_is_unknown(planner: Planner) -> None:
     done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, "{{ uuidv4 }}")})
     assert list_reasons(done) == [(Reason.RANDOM, "ApplicationSet/default/web")]
@@ -291,7 +285,7 @@ async def test_the_last_source_of_an_object_wins(planner: Planner) -> None:
 
 
 async def test_a_preexisting_problem_names_its_application(planner: Planner) -> None:
-    root = application("web", path="apps/web", misspelled=True)
+    root = application("web", path="apps/web", targetRevison="main")
     done = await planner.commit(APP | {ROOT: root}, SCALED, applicationRows=True)
     (diagnostic,) = done.applications["web"].diagnostics
     assert (diagnostic.is_preexisting, diagnostic.subject) == (True, "Application/default/web")

@@ -152,7 +152,6 @@ def test_a_value_of_a_secret_is_a_placeholder(
         ("", {"valuesFrom": refer()}, NotRenderable, "no planned file defines it"),
         (manifest("ConfigMap", "data"), {"valuesFrom": refer()}, AgentRejected, "key not found"),
         ("", {"valuesFrom": refer("Service")}, AgentRejected, "expected ConfigMap or Secret"),
-        ("", {"upgrade": {"preserveValues": True}}, NotRenderable, "spec.upgrade.preserveValues"),
         ("", {"install": {"crd": "Skip"}}, UndeclaredField, "spec.install.crd: field not declared"),
         ("", {"targetnamespace": "a"}, UndeclaredField, "Did you mean targetNamespace"),
         ("", {"install": {"retries": 1}}, UndeclaredField, "Move it into remediation"),
@@ -163,10 +162,10 @@ def test_a_value_of_a_secret_is_a_placeholder(
         ("", {"chart": {"kind": "OCIRepository", **CHART}}, AgentRejected, "chart isn't a field"),
         ("", {"chartRef": SOURCE}, AgentRejected, "either spec.chart or spec.chartRef"),
         (
-            manifest("GitRepository", "flux-system", ref={"semver": "1.x"}),
+            manifest("GitRepository", "flux-system", ref={"future": "1.x"}),
             {},
             NotRenderable,
-            "flux-system: spec.ref.semver",
+            "flux-system: spec.ref.future",
         ),
     ],
 )

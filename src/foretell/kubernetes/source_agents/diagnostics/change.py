@@ -4,9 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from foretell.kubernetes.objects.identity import CRD
 from foretell.kubernetes.source_agents.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
 from foretell.prose import ObjectKey
+from foretell.text.nested import get_field, get_map, get_maps
 
 
 @dataclass(frozen=True)
@@ -76,3 +78,17 @@ class TargetChange:
         return [
             self._pairs_by_deployers[chain] for chain in chains if chain in self._pairs_by_deployers
         ]
+
+    def has_declared_field(self, kind: str, *keys: str) -> bool:
+        """Return whether a CRD of Flux in the head has a field, in any of its versions."""
+        for crd in list_objects(self._head_with_peers):
+            is_of_flux = (crd.group, crd.kind) == CRD and "fluxcd" in crd.name
+            if not (is_of_flux and get_field(crd.value, "spec", "names", "kind") == kind):
+                continue
+            for version in get_maps(crd.value, "spec", "versions"):
+                schema = get_map(version, "schema", "openAPIV3Schema")
+                for key in keys:
+                    schema = get_map(get_map(schema, "items") or schema, "properties", key)
+                if schema:
+                    return True
+        return False

@@ -15,6 +15,7 @@ from foretell.kubernetes.source_agents.diagnostics.repositories import (
     diagnose_assumed_repositories,
     diagnose_oci_artifacts,
 )
+from foretell.kubernetes.source_agents.diagnostics.reused_values import diagnose_reused_values
 from foretell.kubernetes.source_agents.incomparable import list_toggled_namespaces
 from foretell.kubernetes.source_agents.pairs import SourcePair
 from foretell.kubernetes.sources.pointers import select_pointers
@@ -34,6 +35,7 @@ def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]
         *diagnose_assumed_repositories(pair, change),
         *_diagnose_new_root_kustomization(pair),
         *diagnose_hidden_values(pair, change),
+        *diagnose_reused_values(pair),
         *_list_render_notes(pair),
     ]
 

@@ -49,6 +49,7 @@ from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.diagnostic import Diagnostic
 from foretell.prose import Text, compose
 from foretell.reasons import Reason
+from foretell.system.known_versions import FLUX
 from foretell.text.nested import find_strings, get_field
 
 _VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
@@ -87,6 +88,10 @@ def _diagnose_new_problem(
     problem: RenderProblem, pair: SourcePair, change: TargetChange
 ) -> Diagnostic:
     subject = pair.source.deployed_by
+    if problem.schema_path and change.has_declared_field(*problem.schema_path):
+        field = ".".join(problem.schema_path[1:])
+        detail = compose("{} is in the cluster's CRD, but isn't a field of {}", field, FLUX.title)
+        return Diagnostic.of(Reason.UNKNOWN_FIELD, detail, subject)
     if _is_error_of_change(problem, pair, change):
         is_certain = _is_certain_error(problem, pair, assumes_sources=change.assumes_sources)
         return replace(
@@ -273,9 +278,7 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
     if problem.reason is Reason.GIT_LFS and problem.scope is ProblemScope.FILE:
         # The pointer is unchanged, or else the problem would count as new.
         return pair.has_same_spec if problem.lacks_objects else not _embeds_more_pointers(pair)
-    is_rendered_without_field = problem.reason is Reason.UNKNOWN_FIELD and not problem.lacks_objects
-    if is_rendered_without_field or not pair.is_affected:
-        # Only the spec matters: it contains the unknown field, or no input file has changed.
+    if problem.scope is ProblemScope.SPEC or not pair.is_affected:
         return pair.has_same_spec
     if problem.scope is ProblemScope.FINGERPRINT:
         # The unreadable text is unchanged, or else the problem would count as new.

@@ -44,12 +44,14 @@ from foretell.kubernetes.source_agents.walk.word_search import (
     has_any_lookup_key,
     may_define_clusters,
     may_deploy_files,
+    may_exclude_any,
     may_have_applications,
     may_have_secrets,
     may_provide_any,
     may_refer_to_any,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.inputs.hints import RenderHints
 from foretell.prose import ObjectKey
@@ -110,7 +112,9 @@ def _list_selectors(state: WalkState) -> Iterator[_Selector]:
         return  # nothing changes, or nothing is left to select
     yield _select_cascade
     yield _select_referring_deployers
+    yield _select_crds_for_refused_fields
     yield _select_projects
+    yield _select_exclusions
     yield _select_crds_for_charts
     yield _select_whole_applications
 
@@ -284,6 +288,15 @@ async def _select_referring_deployers(state: WalkState) -> Reasons:
     return with_reason(parents, RenderReason.REFERS) | with_reason(referring, RenderReason.AFFECTED)
 
 
+async def _select_crds_for_refused_fields(state: WalkState) -> Reasons:
+    """The sources that may define the CRD of a Flux object whose field seems to be misspelled."""
+    specs = (node.source.spec for node in state.affected)
+    paths = [spec.schema_path for spec in specs if isinstance(spec, RenderProblem)]
+    keys = [LookupKey(("CustomResourceDefinition", *path)) for path in paths if path]
+    nodes = await state.search(partial(has_any_lookup_key, keys)) if keys else []
+    return with_reason(nodes, RenderReason.SCHEMA)
+
+
 async def _select_projects(state: WalkState) -> Reasons:
     """The sources that may define an AppProject, if an Application changes or gains an object."""
     base_keys = {manifest.key for manifest in list_objects(state.pairs.base)}
@@ -292,6 +305,17 @@ async def _select_projects(state: WalkState) -> Reasons:
         if subject and subject.kind == "Application":
             return with_reason(await state.search(_MAY_DEFINE_PROJECT), RenderReason.PROJECT)
     return {}
+
+
+async def _select_exclusions(state: WalkState) -> Reasons:
+    """The sources that may have an `argocd-cm` which leaves out an Application's changed object."""
+    kinds = {
+        (manifest.group, manifest.kind)
+        for manifest in state.changed_objects
+        if manifest.deployed_by and manifest.deployed_by.kind == "Application"
+    }
+    nodes = await state.search(partial(may_exclude_any, sorted(kinds))) if kinds else []
+    return with_reason(nodes, RenderReason.EXCLUSIONS)
 
 
 async def _select_crds_for_charts(state: WalkState) -> Reasons:
