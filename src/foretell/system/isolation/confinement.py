@@ -23,6 +23,9 @@ from foretell.frozen import Frozen
 
 _SCRIPT: Final = str(Path(__file__).with_name("confinement_child.py"))
 
+type _Parts = tuple[str, ...]
+"""The parts of a path. Each command looks up hundreds of parents, which is slow with `Path`."""
+
 
 class _Access(StrEnum):
     """The access to a path. `confinement_child.py` parses these values, except for `VISIBLE`."""
@@ -65,23 +68,24 @@ class Confinement(Frozen):
 
     def _list_mount_arguments(self) -> Iterator[str]:
         """Yield the mounts as arguments for `confinement_child.py`, with parents first."""
-        substitutes = dict(self.replaced)
+        substitutes = {path.parts: substitute for path, substitute in self.replaced}
         mounts = self._choose_mounts(substitutes)
         mounts |= _pin_writable_parents(mounts)
 
-        for path, access in sorted(mounts.items()):
-            if path in substitutes:
-                yield f"from:{substitutes[path]}"
+        for parts, access in sorted(mounts.items()):
+            path = os.path.join(*parts)
+            if parts in substitutes:
+                yield f"from:{substitutes[parts]}"
                 yield f"{_Access.WRITABLE}:{path}"
             else:
                 yield f"{access}:{path}"
 
-    def _choose_mounts(self, substitutes: Mapping[Path, Path]) -> dict[Path, _Access]:
+    def _choose_mounts(self, substitutes: Mapping[_Parts, Path]) -> dict[_Parts, _Access]:
         """Return the listed paths that need a mount of their own."""
         # For the paths below it, a replaced directory is like a hidden one: the originals are gone.
         requested = self._map_existing_paths() | dict.fromkeys(substitutes, _Access.HIDDEN)
 
-        mounts: dict[Path, _Access] = {}
+        mounts: dict[_Parts, _Access] = {}
         for path, access in sorted(requested.items()):  # parents first
             inherited = _get_access(path, mounts)
             if access is _Access.VISIBLE:
@@ -95,7 +99,7 @@ class Confinement(Frozen):
                 mounts[path] = access
         return mounts
 
-    def _map_existing_paths(self) -> dict[Path, _Access]:
+    def _map_existing_paths(self) -> dict[_Parts, _Access]:
         """Return the access of each listed path that exists. A later list overrides an earlier."""
         paths_by_access = {
             _Access.VISIBLE: self.visible,
@@ -104,16 +108,16 @@ class Confinement(Frozen):
             _Access.HIDDEN: self.hidden,
         }
         return {
-            path: access
+            path.parts: access
             for access, paths in paths_by_access.items()
             for path in paths
             if os.path.exists(path)
         }
 
 
-def _pin_writable_parents(mounts: Mapping[Path, _Access]) -> dict[Path, _Access]:
+def _pin_writable_parents(mounts: Mapping[_Parts, _Access]) -> dict[_Parts, _Access]:
     """Return a mount for each writable parent of a mount, so that it can't be renamed either."""
-    parents = {parent for path in mounts for parent in path.parents[:-1]}  # all but the root
+    parents = {path[:length] for path in mounts for length in range(2, len(path))}  # not the root
     return {
         parent: _Access.WRITABLE
         for parent in parents
@@ -121,9 +125,9 @@ def _pin_writable_parents(mounts: Mapping[Path, _Access]) -> dict[Path, _Access]
     }
 
 
-def _get_access(path: Path, mounts: Mapping[Path, _Access]) -> _Access:
+def _get_access(path: _Parts, mounts: Mapping[_Parts, _Access]) -> _Access:
     """Return the access of the nearest mount at or above `path`."""
-    for candidate in (path, *path.parents):
-        if candidate in mounts:
-            return mounts[candidate]
+    for length in range(len(path), 0, -1):
+        if access := mounts.get(path[:length]):
+            return access
     return _Access.WRITABLE
