@@ -58,6 +58,8 @@ def identify_build(child: Any, argv: Sequence[str], stdin: bytes | None, cwd: Pa
     command = _find_real_command(argv)
     if child.name not in _HERMETIC_TOOLS or not command[1:] or command[1] in _VERSION_ARGUMENTS:
         return None
+    if command[1] == "edit":
+        return None  # its result is a changed file
     paths = sorted(filter(Path.is_file, cwd.rglob("*")))
     files = [part for path in paths for part in (str(path.relative_to(cwd)), path.read_bytes())]
     return digest("build", command, stdin or b"", *files)
