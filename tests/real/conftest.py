@@ -46,10 +46,13 @@ _SLOW_FIXTURE_BY_FILE = {
     **dict.fromkeys(("test_import", "test_parameters", "test_server", "test_sync"), "argo_cd"),
     **dict.fromkeys(("test_chart", "test_ci_templates", "test_image"), "image"),
     **dict.fromkeys(("test_plans", "test_exports", "test_jobs", "test_replicas"), "cluster"),
-    "test_rfc_argo_cd": "argo_cd",
+    **dict.fromkeys(("test_rfc_argo_cd", "test_generated_sources"), "argo_cd"),
     "test_pages": "cluster",
     **dict.fromkeys(("test_api_server", "test_flux_and_argo_files"), "kubernetes"),
-    "test_helm_upgrade": "kubernetes",
+    "test_upgrade": "kubernetes",
+    **dict.fromkeys(("test_admission", "test_admission_policies", "test_deletions"), "validation"),
+    **dict.fromkeys(("test_managed_namespaces", "test_needless_work"), "validation"),
+    **dict.fromkeys(("test_newer_clusters", "test_validated_edge_cases"), "validation"),
     **dict.fromkeys(("test_installation", "test_tutorial"), "cluster_with_operator"),
 }
 _shared: dict[str, Any] = {}
