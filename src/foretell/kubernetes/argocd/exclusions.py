@@ -62,7 +62,10 @@ def _parse(text: str) -> list[Mapping[str, Any]]:
         return []
     entries: Any = documents[0].value if documents else None
     is_valid = isinstance(entries, list) and all(isinstance(entry, dict) for entry in entries)
-    return entries if is_valid else []
+    if not is_valid:
+        return []
+    # Argo CD ignores the case of these keys. A key that we missed would widen its entry.
+    return [{str(key).lower(): value for key, value in entry.items()} for entry in entries]
 
 
 def _holds_for(entry: Mapping[str, Any], server: str) -> bool:
@@ -75,7 +78,7 @@ def _holds_for(entry: Mapping[str, Any], server: str) -> bool:
 
 def _read_patterns(entries: Iterable[Mapping[str, Any]]) -> tuple[KindPattern, ...]:
     return tuple(
-        KindPattern(*(tuple(find_strings(entry.get(key))) for key in ("apiGroups", "kinds")))
+        KindPattern(*(tuple(find_strings(entry.get(key))) for key in ("apigroups", "kinds")))
         for entry in entries
     )
 

@@ -29,7 +29,8 @@ _ENV_PREFIX = "ARGOCD_ENV_"
 _WHOLE_VARIABLE = re.compile(r"\$(?:ARGOCD_\w++|\{ARGOCD_\w++\})")
 _PLAIN_PATH = re.compile(r"[\w.][\w./@+=-]*+")
 """Argo CD reads a glob, a URL or an absolute path in `valueFiles` in other ways than helm does."""
-_HELM_OPTIONS = ("--values", "--set", "--set-string", "--set-file", "--namespace")
+_SET_OPTIONS = ("--set", "--set-string", "--set-file")
+_HELM_OPTIONS = ("--values", *_SET_OPTIONS, "--namespace")
 
 
 def find_equivalent(source: ArgoSource, plugin: Fields) -> Fields:
@@ -74,7 +75,8 @@ def expand_helm_options(helm: Fields, environment: BuildEnvironment) -> Fields:
     positional, options, switches = parse_arguments(words)
     files = [*options["--values"], *(text.partition("=")[2] for text in options["--set-file"])]
     is_supported = {*options, *switches} <= {*_HELM_OPTIONS, "--include-crds"}
-    if positional or not is_supported or not all(map(_PLAIN_PATH.fullmatch, files)):
+    has_values = all("=" in text for option in _SET_OPTIONS for text in options[option])
+    if positional or not (is_supported and has_values and all(map(_PLAIN_PATH.fullmatch, files))):
         # The words may be secret.
         message = compose("{}args has an unsupported option or path", helm.prefix).advise(
             "Use only --include-crds and {}, with relative paths", ", ".join(_HELM_OPTIONS)
@@ -82,17 +84,19 @@ def expand_helm_options(helm: Fields, environment: BuildEnvironment) -> Fields:
         raise NotRenderable(message, Reason.PLUGIN)
 
     fields["valueFiles"] = [*helm.get_strs("valueFiles"), *options["--values"]]
-    for key, entry in _list_parameters(options):
-        fields[key] = [*fields.get(key, ()), entry]
+    added = list(_list_parameters(options))
+    for key in ("parameters", "fileParameters"):
+        fields[key] = [entry.value for entry in helm.get_maps(key)]
+        fields[key] += [entry for entry_key, entry in added if entry_key == key]
     if options["--namespace"]:
         fields["namespace"] = options["--namespace"][-1]
-    if switches:
-        fields["skipCrds"] = False
+    if "args" in helm and ("skipCrds" not in helm or switches):
+        fields["skipCrds"] = "--include-crds" not in switches
     return replace(helm, value=fields)
 
 
 def _list_parameters(options: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, dict[str, Any]]]:
-    for option in ("--set", "--set-string", "--set-file"):
+    for option in _SET_OPTIONS:
         for assignment in options[option]:
             name, _, value = assignment.partition("=")
             if option == "--set-file":

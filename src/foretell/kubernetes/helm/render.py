@@ -66,7 +66,7 @@ _REVISION_TEMPLATE_PATH = f"templates/{'z/' * 40}revision.yaml"
 """Deeper than any realistic template, including those of nested dependencies."""
 
 
-_UNKNOWN_INPUT = re.compile(r'function "\w++" not defined|invalid chart apiVersion')
+_UNKNOWN_INPUT = re.compile(r'parse error at \([^()]*+\): function "\w++" not defined')
 _CHART_DIRECTORY = "<chart-directory>"
 """Stands for the chart's directory in a `_TemplateFailed`."""
 

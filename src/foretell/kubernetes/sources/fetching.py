@@ -19,7 +19,7 @@ from foretell.errors import AgentError, NotRenderable
 from foretell.kubernetes.helm.cache import unpack_artifact
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
-from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, find_newest
+from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, find_newest, normalize_version
 from foretell.kubernetes.sources.allowed_sources import (
     AllowedChart,
     authorize_chart,
@@ -97,7 +97,7 @@ class SourceFetcher:
             return await self._unpack(location.archive, location.path)
 
         revision = location.revision or "HEAD"
-        tag = await self._find_newest_tag(url, revision) if location.is_range else ""
+        tag = await self._find_newest_tag(url, location) if location.is_range else ""
         if tag:
             revision = f"refs/tags/{tag}"
         elif location.is_branch:
@@ -115,16 +115,18 @@ class SourceFetcher:
         self._fetched.add(describe_remote(location, tag or short_commit))
         return root
 
-    async def _find_newest_tag(self, url: str, versions: str) -> str:
+    async def _find_newest_tag(self, url: str, location: GitPath) -> str:
         """Raises NotRenderable if no tag is in the range, because it may be pushed later."""
         name = str(parse_url_or_path(url))
         list_tags = partial(self.checkouts.list_tags, url, plan_id=self.plan_id)
         with wait_for_git():
             tags = await self._fetch_once(name, ["tags", url], list_tags)
-        if tag := find_newest(filter(EXACT_VERSION.fullmatch, tags), versions):
+        # Flux skips a tag such as `v1.2`, and Argo CD reads it as 1.2.0.
+        versions = filter(EXACT_VERSION.fullmatch if location.artifact else normalize_version, tags)
+        if tag := find_newest(versions, location.revision):
             return tag
         raise NotRenderable(
-            compose("{} has no tag in the range {}", name, versions), Reason.NOT_FETCHED
+            compose("{} has no tag in the range {}", name, location.revision), Reason.NOT_FETCHED
         )
 
     async def _unpack(self, artifact: RemoteChart, path: str) -> Path:

@@ -10,7 +10,14 @@ from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.deployers import ROOT, application, application_set
-from tests.support.kubernetes.gitops import CANARY, CHART, Planner, join_details, manifest
+from tests.support.kubernetes.gitops import (
+    CANARY,
+    CHART,
+    Planner,
+    join_details,
+    list_changes,
+    manifest,
+)
 
 ENDPOINTS = {"apiGroups": ["", "discovery.*"], "kinds": ["Endpoints"]}
 APPLICATIONS = application(path="app") + application("argo", path="argo")
@@ -37,6 +44,7 @@ def objects(version: str) -> dict[str, str]:
     [
         (settings(exclusions=[ENDPOINTS]), {}, {"Endpoints"}),
         (settings(exclusions=[ENDPOINTS | {"clusters": ["*.svc"]}]), {}, {"Endpoints"}),
+        (settings(exclusions=[{"apigroups": ["a.test"], "Kinds": ["*"]}]), {}, set()),
         (settings(inclusions=[ENDPOINTS]), {}, {"ConfigMap"}),
         (settings(exclusions=[ENDPOINTS | {"clusters": ["https://other.test"]}]), {}, set()),
         (settings("other-argo", exclusions=[ENDPOINTS]), {}, set()),
@@ -68,8 +76,7 @@ async def test_tpl_evaluates_a_parameter_with_the_functions_of_argo_cd(planner: 
     done = await plan_set(
         planner,
         "{{ tpl .outer . }}-{{ tpl .plain . }}",
-        outer='{{ tpl .inner . }}{{ .missing.key }}{{ "-a" }}',
-        inner="{{ normalize .team }}",
+        outer='{{ normalize .team }}{{ .missing.key }}{{ "-a" }}',
         plain="b",
         for_helm="{{ include `a` . }}",
         for_prometheus="{{ humanize $value }}",
@@ -79,8 +86,9 @@ async def test_tpl_evaluates_a_parameter_with_the_functions_of_argo_cd(planner: 
     assert "name: red-team-a-b" in done.results[0].proposed
 
 
-async def test_tpl_for_a_computed_text_is_unknown(planner: Planner) -> None:
-    done = await plan_set(planner, "{{ tpl (print .a `b`) . }}", a="{{ .team }}")
+@pytest.mark.parametrize("name", ["{{ tpl (print .a `b`) . }}", "{{ tpl .loop . }}"])
+async def test_tpl_for_a_computed_or_nested_text_is_unknown(planner: Planner, name: str) -> None:
+    done = await plan_set(planner, name, a="{{ .team }}", loop="{{ tpl .loop . }}")
 
     assert not done.failure
     assert "tpl is supported only" in join_details(done, Reason.UNSUPPORTED)
@@ -112,12 +120,22 @@ async def test_a_plugin_takes_the_options_of_helm_from_a_variable(planner: Plann
     assert '["new","$x",1,"2","inline"]' in done.results[0].proposed
 
 
+async def test_a_plugin_gets_crds_only_with_the_option(planner: Planner) -> None:
+    files = CHART | {"charts/web/crds/a.yaml": manifest("ConfigMap", "in-crds")}
+    edits = with_plugin(HELM_ARGS="--include-crds")
+
+    done = await planner.commit(files | with_plugin(), edits, plugins={"vault": VAULT})
+
+    assert "add ConfigMap/shop/in-crds" in list_changes(done)
+
+
 @pytest.mark.parametrize(
     ("variables", "message"),
     [
         ({"HELM_ARGS": f"--post-renderer {CANARY}"}, "unsupported option"),
         ({"HELM_ARGS": f"--set a={CANARY} --no-hooks"}, "unsupported option"),
         ({"HELM_ARGS": "-f /etc/hostname"}, "unsupported option or path"),
+        ({"HELM_ARGS": "--set a"}, "unsupported option"),
         ({"STAGE": "prod"}, "env STAGE"),
     ],
 )

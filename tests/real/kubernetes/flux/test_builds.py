@@ -407,9 +407,9 @@ async def test_the_template_of_a_resource_set_is_a_go_template(planner: Planner)
         ),
         (
             flux(path="./")
-            + manifest("GitRepository", "flux-system", url=URL, ref={"semver": "*"}),
-            Reason.UNSUPPORTED,
-            "spec.ref.semver",
+            + manifest("GitRepository", "flux-system", url=URL, ref={"future": "*"}),
+            Reason.UNKNOWN_FIELD,
+            "spec.ref.future",
         ),
     ],
     ids=["inputs", "undefined source", "unsupported source"],

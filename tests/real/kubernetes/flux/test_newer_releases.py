@@ -115,7 +115,7 @@ async def test_preserved_values_are_unknown_only_if_they_differ(
 @pytest.mark.parametrize("deployer", ["Flux", "Argo CD"])
 async def test_a_range_selects_the_newest_tag(planner: Planner, deployer: str) -> None:
     """Sources: "SemVer example" in Flux's gitrepositories.md, and Argo CD's `MaxVersion`."""
-    for tag in ("v1.10.0", "v1.9.0", "v1.11.0-rc.1", "v2.0.0", "latest"):
+    for tag in ("v1.10.0", "v1.9.0", "v1.11.0-rc.1", "v2.0.0", "v2.1", "latest"):
         commit_files(planner.directory / "acme/apps", config(tag), tag=tag)
 
     with serve_git(planner.directory) as host:
@@ -134,7 +134,7 @@ async def test_a_range_selects_the_newest_tag(planner: Planner, deployer: str) -
         empty = await planner.commit(track("^1"), track("^3"), allowedSources=[url])
 
     assert "a: v1.10.0" in done.results[0].current
-    assert "a: v2.0.0" in done.results[0].proposed
+    assert f"a: {'v2.0.0' if deployer == 'Flux' else 'v2.1'}" in done.results[0].proposed
     assert not is_unknown(done.diagnostics)
     assert "has no tag in the range ^3" in join_details(empty, Reason.NOT_FETCHED)
 

@@ -76,7 +76,8 @@ def _define_texts_for_tpl(jobs: Sequence[GoTemplateJob]) -> Iterator[str]:
         with suppress(AgentRejected, NotRenderable):  # it may be meant for another tool
             body = json.dumps(rewrite_template(text, jobs[0].missing_key), ensure_ascii=False)
             name = f"argo.tpl.{sha256(text.encode()).hexdigest()}"
-            yield '{{ define "' + name + '" }}{{ tpl ' + body + " . }}{{ end }}"
+            if "argo.tpl" not in body:  # Argo CD limits the depth, which a template can't count
+                yield '{{ define "' + name + '" }}{{ tpl ' + body + " . }}{{ end }}"
 
 
 def read_chart_output(output: str) -> list[list[str]]:
@@ -95,5 +96,7 @@ def describe_template_error(message: str) -> str:
     Raises NotRenderable if `tpl` got a text that wasn't rewritten.
     """
     if 'no template "argo.tpl.' in message:
-        raise NotRenderable("tpl is supported only for a valid template that a parameter holds")
+        raise NotRenderable(
+            "tpl is supported only for a parameter with a valid template without tpl"
+        )
     return f"failed to execute go template: {_ERROR_PREFIX.split(message)[-1].strip()}"

@@ -10,6 +10,8 @@ from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
 from foretell.prose import ObjectKey
 from foretell.text.nested import get_field, get_map, get_maps
 
+_FLUX_GROUPS = (".toolkit.fluxcd.io", ".extensions.fluxcd.io", ".fluxcd.controlplane.io")
+
 
 @dataclass(frozen=True)
 class TargetChange:
@@ -82,7 +84,7 @@ class TargetChange:
     def has_declared_field(self, kind: str, *keys: str) -> bool:
         """Return whether a CRD of Flux in the head has a field, in any of its versions."""
         for crd in list_objects(self._head_with_peers):
-            is_of_flux = (crd.group, crd.kind) == CRD and "fluxcd" in crd.name
+            is_of_flux = (crd.group, crd.kind) == CRD and crd.name.endswith(_FLUX_GROUPS)
             if not (is_of_flux and get_field(crd.value, "spec", "names", "kind") == kind):
                 continue
             for version in get_maps(crd.value, "spec", "versions"):

@@ -41,5 +41,5 @@ def _removes_value(old: object, new: object) -> bool:
     (True, False)
     """
     if isinstance(old, dict) and isinstance(new, dict):
-        return any(_removes_value(value, new.get(key)) for key, value in old.items())
+        return any(key not in new or _removes_value(old[key], new[key]) for key in old)
     return new is None and old is not None
