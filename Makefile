@@ -142,6 +142,7 @@ fuzz: setup ## send random requests to the whole API, and try new examples in th
 	FLEET_SEEDS=$$(date +%s)000:500 TEST_FLEETS=30 HISTORY_SEEDS=$$(date +%s)000:10 \
 		$(PYTEST) --install-tools --hypothesis-profile=fuzz \
 		tests/real/discovery/test_generated_fleets.py tests/real/*/test_*_property.py
+	OPTION_SEEDS=$$(date +%s)000:20 $(PYTEST) --install-tools -k generated tests/real/kubernetes
 	$(BIN)/python -m tests.fuzz
 
 version: setup ## copy the version from pyproject.toml to the chart and the OpenAPI description
