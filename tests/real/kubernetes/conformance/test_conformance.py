@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from foretell.kubernetes.flux.fields import ALLOW_LISTS
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.results.change import Effect, ResourceChange
@@ -20,18 +21,25 @@ from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.settings import Settings, make_settings
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import get_map
-from tests.real.kubernetes.conformance import argo_scenarios, flux_scenarios, helm_scenarios
+from tests.real.kubernetes.conformance import (
+    argo_scenarios,
+    flux_scenarios,
+    generated_scenarios,
+    helm_scenarios,
+)
 from tests.real.kubernetes.conformance.controllers import ArgoController, Controller, FluxController
 from tests.real.kubernetes.conformance.scenario import NS, URL, Json, Scenario
 from tests.real.kubernetes.conformance.servers import start_servers
 from tests.support.argocd.repository import Repository
 from tests.support.git import Files, run_git
 from tests.support.kubernetes.api_server import FindTool
+from tests.support.kubernetes.generated_options import list_fields
 
 SCENARIOS: Mapping[str, tuple[type[Controller], Scenario]] = {
     f"{prefix}-{name}": (controller, scenario)
     for prefix, controller, scenarios in (
         ("flux", FluxController, flux_scenarios.SCENARIOS),
+        ("generated", FluxController, generated_scenarios.SCENARIOS),
         ("helm", FluxController, helm_scenarios.SCENARIOS),
         ("argo", ArgoController, argo_scenarios.SCENARIOS),
     )
@@ -137,7 +145,9 @@ def runs(
     selected = [
         str(item.callspec.params["name"])
         for item in request.session.items
-        if isinstance(item, pytest.Function) and item.path == request.path
+        if isinstance(item, pytest.Function)
+        and item.path == request.path
+        and "runs" in item.fixturenames
     ]
     with start_servers(find_real_tool, directory) as servers:
         pool = ThreadPoolExecutor(CONCURRENCY)
@@ -170,6 +180,12 @@ def list_errors(report: CommitReport) -> list[str]:
         *(target.message for target in report.targets if target.status is Status.ERRORED),
         *(finding.message for finding in findings if finding.severity is Severity.FAILS),
     ]
+
+
+def test_each_implemented_field_of_a_kustomization_has_values() -> None:
+    _, allow_list = ALLOW_LISTS["Kustomization"]
+    covered = {*generated_scenarios.VALUES, *generated_scenarios.NEEDS_OTHER_SYSTEMS}
+    assert covered == list_fields(allow_list)
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
