@@ -39,7 +39,15 @@ from foretell.kubernetes.objects.identity import (
     read_crd_scopes,
 )
 from foretell.text.exact_json import dumps
-from foretell.text.nested import FieldPath, find_differences, get_at, get_map, get_maps, is_equal
+from foretell.text.nested import (
+    FieldPath,
+    find_differences,
+    get_at,
+    get_field,
+    get_map,
+    get_maps,
+    is_equal,
+)
 
 POD_SECURITY_LABEL = "pod-security.kubernetes.io/enforce"
 _COMMON_KINDS = {
@@ -83,6 +91,9 @@ _SHAPE_KEYWORDS = {
 """The keywords of a schema that can't distinguish two strings."""
 _PRESENCE_TESTS = re.compile(r"(?>has\(self(?>\.\w++)++\)|[\s!&|()])++")
 """Matches a CEL rule that reads no value, such as `has(self.chart) || has(self.chartRef)`."""
+_COMPARISON = re.compile(r"\bself\.(\w++) [=!]= '\w*+'")
+_GUARDED_RULE = re.compile(r"!has\(self\.(\w++)\) \|\| self\.\1 != '(\w*+)' \|\| [^?]*+")
+"""Matches a rule that applies only if a field has one value, as with Flux's kinds of charts."""
 
 
 class Triage(NamedTuple):
@@ -185,7 +196,9 @@ class _Admission:
         may_grow = False
         for path in find_differences(old.value, new.value):
             words = _find_accepted_words(candidate, path)
-            if not (words and _all_match(words, [old, new], path)) or _constrains(schema, path):
+            if not (words and _all_match(words, [old, new], path)):
+                return False
+            if _constrains(schema, new.value, path):
                 return False
             word = get_at(new.value, path)
             if len(word) > len(get_at(old.value, path)) or not _LABEL_VALUE.fullmatch(word):
@@ -283,17 +296,38 @@ def _all_match(words: re.Pattern[str], versions: Sequence[ClusterObject], path: 
     return all(isinstance(value, str) and words.fullmatch(value) for value in values)
 
 
-def _constrains(schema: KubeObject, path: FieldPath) -> bool:
-    """Return whether a schema may accept one string at `path`, and refuse another.
+def _constrains(schema: KubeObject, value: object, path: FieldPath) -> bool:
+    """Return whether a schema may accept one string at `path` of `value`, and refuse another.
 
-    >>> _constrains({"properties": {"tag": {"type": "string", "pattern": "^v"}}}, ("tag",))
+    >>> _constrains({"properties": {"tag": {"type": "string", "pattern": "^v"}}}, {}, ("tag",))
     True
     """
     if schema.keys() - _SHAPE_KEYWORDS - {_RULES}:
         return True
     rules = (str(entry.get("rule")) for entry in get_maps(schema, _RULES))
-    if not all(map(_PRESENCE_TESTS.fullmatch, rules)):
+    if any(_may_read(rule, schema, value, path) for rule in rules):
         return True
     if not path:
         return schema.get("type") not in ("string", None)
-    return _constrains(get_map(schema, "properties", str(path[0])), path[1:])
+    key = str(path[0])
+    return _constrains(get_map(schema, "properties", key), get_field(value, key), path[1:])
+
+
+def _may_read(rule: str, schema: KubeObject, value: object, path: FieldPath) -> bool:
+    """Return whether a CEL rule for `value` may depend on the string at `path`.
+
+    >>> rule = "!has(self.kind) || self.kind != 'A' || self.tag == 'x'"
+    >>> [_may_read(rule, {}, value, ("tag",)) for value in ({"kind": "A"}, {"kind": "B"}, {})]
+    [True, False, False]
+    >>> _may_read(rule, {"properties": {"kind": {"default": "A"}}}, {}, ("tag",))
+    True
+    >>> [_may_read("has(self.a) && self.b == 'x'", {}, {}, (key,)) for key in "ab"]
+    [False, True]
+    """
+    if (guard := _GUARDED_RULE.fullmatch(rule)) and (guard[1],) != path[:1]:
+        default = get_field(schema, "properties", guard[1], "default")
+        if (get_field(value, guard[1]) or default) != guard[2]:
+            return False
+    if any((name,) == path[:1] for name in _COMPARISON.findall(rule)):
+        return True
+    return not _PRESENCE_TESTS.fullmatch(_COMPARISON.sub("()", rule))
