@@ -109,6 +109,7 @@ _CONFINED = re.compile(
 """Matches the errors that the confinement or the edits can cause."""
 _UNKNOWN_FIELD = re.compile(r"field (\w++) not found in type (\S++)")
 _REFUSED_CONDITION = "Condition value must be in the form"
+_UNKNOWN_INPUT = ("not found in type", "cannot unmarshal", '" not defined', _REFUSED_CONDITION)
 _BOOLEAN_CONDITION = re.compile(r"""(?i)\bcondition["']?: *+["']?(?:(?:true|false)\b|\{\{)""")
 _FAILED_DOWNLOAD = re.compile(rb"git must be available|helmfile/pkg/remote\.")
 """Matches a failed download in the sandbox, where `HttpFileExists` panics (helmfile 1.5.2)."""
@@ -461,9 +462,10 @@ def _read_outputs(
 
 
 def _blame_older_version(build: Build, copy: Path, failure: Text, reason: str) -> Build:
-    """Name an older helmfile in its error. A newer one may accept what it refuses."""
+    """Name an older helmfile in an error for input that a newer one may accept."""
     step = "install it on PATH, or set FORETELL_HELMFILE"
-    if not (advice := known_versions.HELMFILE.advise_if_older(build.version, step)):
+    advice = known_versions.HELMFILE.advise_if_older(build.version, step)
+    if not (advice and any(phrase in reason for phrase in _UNKNOWN_INPUT)):
         return build
 
     build = replace(build, failure=failure.advise("{}", advice))

@@ -83,7 +83,8 @@ def test_a_whole_float_of_a_list_stays_a_float(shop: Shop, prefix: str) -> None:
 
 
 def test_the_values_of_a_helmfile_arrive_as_with_helmfile(shop: Shop) -> None:
-    entries = [{"name": name, "value": value} for name, value in SET_VALUES]
+    # An empty value depends on helmfile's version: see `test_newer_helmfile.py`.
+    entries = [{"name": name, "value": value} for name, value in SET_VALUES if value]
     release = {
         "name": "types",
         "chart": "./types",
