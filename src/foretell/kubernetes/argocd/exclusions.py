@@ -13,7 +13,7 @@ from typing import Any
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.spec import ApplicationSpec
-from foretell.kubernetes.deployers.releases import DeployerRules, KindPattern
+from foretell.kubernetes.deployers.releases import DeployerRules, ResourceFilter
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.sides import Sides
 from foretell.text.globs import Dialect, matches_glob
@@ -76,9 +76,9 @@ def _holds_for(entry: Mapping[str, Any], server: str) -> bool:
     return bool(server) and any(matches_glob(server, glob, Dialect.GOBWAS) for glob in patterns)
 
 
-def _read_patterns(entries: Iterable[Mapping[str, Any]]) -> tuple[KindPattern, ...]:
+def _read_patterns(entries: Iterable[Mapping[str, Any]]) -> tuple[ResourceFilter, ...]:
     return tuple(
-        KindPattern(*(tuple(find_strings(entry.get(key))) for key in ("apigroups", "kinds")))
+        ResourceFilter(*(tuple(find_strings(entry.get(key))) for key in ("apigroups", "kinds")))
         for entry in entries
     )
 

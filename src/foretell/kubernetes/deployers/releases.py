@@ -74,7 +74,7 @@ class IgnoredFields(Frozen):
     annotations: str = ""
 
 
-class KindPattern(Frozen):
+class ResourceFilter(Frozen):
     """An entry of Argo CD's `resource.exclusions`. An empty list matches everything.
 
     Attributes:
@@ -137,8 +137,8 @@ class DeployerRules(Frozen):
     ignored: tuple[IgnoredFields, ...] = ()
     sync_options: tuple[str, ...] = ()
     syncs_applications: bool = False
-    excluded: tuple[KindPattern, ...] = ()
-    included: tuple[KindPattern, ...] = ()
+    excluded: tuple[ResourceFilter, ...] = ()
+    included: tuple[ResourceFilter, ...] = ()
 
     # Only for Helm:
     install_crds: CrdPolicy = CrdPolicy.CREATE
