@@ -196,7 +196,7 @@ def expiry(rollout: Rollout) -> None:
     pull.reviews = [(person, state, sha, time - age) for person, state, sha, time in pull.reviews]
 
 
-REASONS = {
+REASONS: dict[Callable[[Rollout], None], str] = {
     direct_push: "without a pull request changed live/prod/db/main.tf",
     push_of_a_readme: "without a pull request changed live/prod/db/README.md",
     unreviewed_merge_with_an_empty_plan: "in pull request 3, with too few approvals",

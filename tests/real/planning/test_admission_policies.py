@@ -99,7 +99,7 @@ IN_PRODUCTION = policy(rule(match=select(namespaceSelector={"matchLabels": {"env
 RETAGGING = {"patchStrategicMerge": {"spec": {"containers": [{"name": "app", "image": "web:2"}]}}}
 AUDIT = {"validationFailureAction": "Audit"}
 UNREADABLE = [{"kind": "Secret", "name": "values"}]
-HARMLESS = [
+HARMLESS: list[KubeObject | str] = [
     policy(validationFailureAction="Audit"),
     policy(rule(match=select("Service")), name="services"),
     make_policy_release("defaults"),
@@ -107,7 +107,7 @@ HARMLESS = [
     make_policy_release("in-a-key", values={"pod-security.kubernetes.io/enforce": "baseline"}),
     make_policy_release("overridden", valuesFrom=UNREADABLE, values=AUDIT),
 ]
-NO_EXEMPTIONS = [
+NO_EXEMPTIONS: list[KubeObject | str] = [
     exception(),
     make_unreachable_release(
         "kyverno", values={"features": {"policyExceptions": {"enabled": False}}}

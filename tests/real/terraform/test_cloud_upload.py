@@ -183,7 +183,7 @@ async def upload_with_terraform(
         for command in ("plan",) if data_dir.exists() else ("init", "plan"):
             process = await asyncio.to_thread(
                 subprocess.run,
-                [terraform, command, "-input=false", "-no-color"],
+                [str(terraform), command, "-input=false", "-no-color"],
                 cwd=directory,
                 env=environment,
                 capture_output=True,
