@@ -9,10 +9,13 @@ from foretell.model.diagnostic import is_unknown
 from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
+from tests.support.everyday.lists import write_inventory
+from tests.support.everyday.plans import Shop
 from tests.support.kubernetes.deployers import ROOT, application, application_set
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
+    URL,
     Planner,
     join_details,
     list_changes,
@@ -118,6 +121,18 @@ async def test_a_plugin_takes_the_options_of_helm_from_a_variable(planner: Plann
 
     assert not is_unknown(done.diagnostics)
     assert '["new","$x",1,"2","inline"]' in done.results[0].proposed
+
+
+async def test_a_pull_request_shows_no_secret_of_a_plugins_options(shop: Shop) -> None:
+    template = manifest("Secret", "db") + "stringData: {word: {{ quote .Values.word }}}\n"
+    files = CHART | {"charts/web/templates/values.yaml": template}
+    files |= write_inventory({"cluster": ["prod"]}, plugins={"vault": VAULT}, repoAliases=[URL])
+    old, new = (with_plugin(HELM_ARGS=f"--set word={CANARY}-{age}") for age in ("old", "new"))
+
+    run = await shop.plan(files | old, new)
+
+    assert "Secret" in {change["kind"] for change in run.changes}
+    assert_absent(CANARY, run.text)
 
 
 async def test_a_plugin_gets_crds_only_with_the_option(planner: Planner) -> None:
