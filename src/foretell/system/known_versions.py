@@ -31,13 +31,9 @@ class KnownVersion(Frozen):
             used = format_version(version)
             get_log().warning("tool.newer", tool=self.name, version=used, known=self.newest)
 
-    def is_older(self, version: Version) -> bool:
-        """Return whether a later minor release is known, which may accept more input."""
-        return bool(version) and version[:2] < parse_version(self.newest)[:2]
-
     def advise_if_older(self, version: Version, step: str) -> str:
-        """Return a sentence for an error that a later minor release may not have, or ""."""
-        if not self.is_older(version):
+        """Return a sentence that names the version, or "" unless a later minor release is known."""
+        if not version or version[:2] >= parse_version(self.newest)[:2]:
             return ""
         return f"This is {self.name} {format_version(version)}. To use another, {step}"
 

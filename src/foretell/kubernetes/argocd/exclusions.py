@@ -12,6 +12,7 @@ from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
+from foretell.kubernetes.argocd.application_sets.clusters import LOCAL_CLUSTER
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.deployers.releases import DeployerRules, ResourceFilter
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -20,7 +21,7 @@ from foretell.text.globs import Dialect, matches_glob
 from foretell.text.nested import find_strings, get_map
 from foretell.text.yaml import load_documents
 
-_OWN_SERVER = "https://kubernetes.default.svc"
+_KEYS = ("resource.exclusions", "resource.inclusions")
 _SETTING = re.compile(rb"(?m)^( *+).*?resource\.(?:ex|in)clusions.*+(?>\n(?:\1[ -].*+)?)*+")
 """Matches the setting's line, and those below it that are indented further."""
 
@@ -38,9 +39,10 @@ def add_exclusions(
         return rules
 
     destination = ApplicationSpec(get_map(application.value, "spec")).destination
-    server = _OWN_SERVER if destination.is_in_cluster else destination.server
-    exclusions, inclusions = (_parse(data[key]) for key in ("exclusions", "inclusions"))
+    server = LOCAL_CLUSTER.server if destination.is_in_cluster else destination.server
+    exclusions, inclusions = (_parse(data[key]) for key in _KEYS)
     excluded = [entry for entry in exclusions if _holds_for(entry, server)]
+    # One inclusion for the cluster leaves out all other kinds. Any that may apply keeps its kinds.
     included = []
     if any(_holds_for(entry, server) for entry in inclusions):
         included = [entry for entry in inclusions if not server or _holds_for(entry, server)]
@@ -51,7 +53,7 @@ def _find_data(application: RenderedObject, settings: Iterable[RenderedObject]) 
     for manifest in settings:
         if (manifest.cluster, manifest.namespace) == (application.cluster, application.namespace):
             data = get_map(manifest.value, "data")
-            return {key: str(data.get(f"resource.{key}")) for key in ("exclusions", "inclusions")}
+            return {key: str(data.get(key) or "") for key in _KEYS}
     return {}
 
 
@@ -69,7 +71,7 @@ def _parse(text: str) -> list[Mapping[str, Any]]:
 
 
 def _holds_for(entry: Mapping[str, Any], server: str) -> bool:
-    """`server` is "" if only the cluster's name is known. Only `*` then certainly matches."""
+    """Return whether an entry certainly applies to a server, which is "" if its URL is unknown."""
     patterns = list(find_strings(entry.get("clusters")))
     if not patterns or "*" in patterns:
         return True

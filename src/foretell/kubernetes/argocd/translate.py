@@ -139,7 +139,10 @@ def _read_location(source: ApplicationSource, prefix: str) -> GitPath | RemoteCh
 
 
 def _is_version_range(revision: str) -> bool:
-    """See `MaxVersion` in util/versions/tags.go. `1.x` doesn't count, as it's a common branch."""
+    """Return whether Argo CD selects the newest matching tag (`MaxVersion` in util/versions).
+
+    It does so for `1.x` too. But that is a common name of a branch, so it's read as one here.
+    """
     return is_range(revision) and any(character in revision for character in "*^~<>= ")
 
 

@@ -116,7 +116,7 @@ class SourceFetcher:
         return root
 
     async def _find_newest_tag(self, url: str, location: GitPath) -> str:
-        """Raises NotRenderable if no tag is in the range, because it may be pushed later."""
+        """Return the newest tag in the location's range. Raises NotRenderable if there is none."""
         name = str(parse_url_or_path(url))
         list_tags = partial(self.checkouts.list_tags, url, plan_id=self.plan_id)
         with wait_for_git():

@@ -96,7 +96,5 @@ def describe_template_error(message: str) -> str:
     Raises NotRenderable if `tpl` got a text that wasn't rewritten.
     """
     if 'no template "argo.tpl.' in message:
-        raise NotRenderable(
-            "tpl is supported only for a parameter with a valid template without tpl"
-        )
+        raise NotRenderable("tpl is supported only for a parameter's text, and can't be nested")
     return f"failed to execute go template: {_ERROR_PREFIX.split(message)[-1].strip()}"

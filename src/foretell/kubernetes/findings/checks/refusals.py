@@ -81,7 +81,8 @@ _REMOVED_APIS = {
     for kind in kinds.split()
 }
 """The first minor version of Kubernetes that doesn't serve each API."""
-_OLDEST_SUPPORTED_MINOR = 34
+_RECENT_MINOR = 34
+"""Many clusters are older than this, so they still serve the APIs that it removes."""
 _MUTABLE_JOB_RESOURCES_MINOR = 36
 """See `MutablePodResourcesForSuspendedJobs` in pkg/features/kube_features.go."""
 
@@ -167,8 +168,8 @@ def check_removed_apis(cluster: Transition) -> Iterator[RawFinding]:
         if old and _read_type(old) == new_type:
             continue
 
-        # If the cluster's version is unknown, other objects with this API suggest that it's old.
-        is_recent = removed_in >= _OLDEST_SUPPORTED_MINOR
+        # A cluster of unknown version may serve an API that was just removed, or is in use.
+        is_recent = removed_in >= _RECENT_MINOR
         may_be_served = cluster_minor is None and (is_recent or new_type in types_in_use)
         severity = Severity.NOTE if may_be_served else Severity.FAILS
         api_version = new.value["apiVersion"]

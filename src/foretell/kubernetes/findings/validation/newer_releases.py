@@ -1,7 +1,7 @@
-"""Recognize the refusals that a later Kubernetes than the private API server's no longer makes.
+"""Recognize objects that the private API server refuses, but a later Kubernetes accepts.
 
-Each entry is a feature gate that a release has turned on by default. Without its gate, the server
-drops a new field, and then refuses what is left of the object.
+For example, a Service's name may start with a digit since 1.36. Each entry of `_RELAXATIONS` is a
+feature gate, with the release that turns it on by default.
 
 Sources: pkg/features/kube_features.go and pkg/api/pod/util.go (Kubernetes 1.37.0).
 """
