@@ -125,7 +125,7 @@ class AgentError(ForetellError):
         changed_files: tuple[str, ...] | None = None,
         prefix: str = "",
     ) -> None:
-        super().__init__(compose("{}{}", prefix, message) if prefix else message)
+        super().__init__(compose(t"{prefix}{message}") if prefix else message)
         self.prefix = prefix
         self.cause = str(message)
         self.changed_files = changed_files

@@ -1,6 +1,7 @@
 """Sentences that keep their facts apart from their wording, until they're printed (ADR 4).
 
->>> text = compose("{} has no port `{}`", ObjectKey("Service", "", "web"), 8080)
+>>> service, port = ObjectKey("Service", "", "web"), 8080
+>>> text = compose(t"{service} has no port `{port}`")
 >>> str(text)
 'Service/web has no port `8080`'
 >>> text.styled
@@ -18,6 +19,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
+from string.templatelib import Template
 from typing import LiteralString, NamedTuple
 
 Mask = Callable[[str], str]
@@ -101,9 +103,9 @@ class Text:
         """The sentence for a report, with the names of its objects in backticks."""
         return self._fill(fact if isinstance(fact, str) else fact.styled for fact in self.facts)
 
-    def advise(self, wording: LiteralString, *facts: object) -> Text:
+    def advise(self, advice: Template) -> Text:
         """Append a sentence with the fix, which replaces the general advice of a `Reason`."""
-        return self + Text(". ", has_advice=True) + compose(wording, *facts)
+        return self + Text(". ", has_advice=True) + compose(advice)
 
     def split_advice(self) -> tuple[Text, Text]:
         """Return the observation, and the sentences that `advise` has appended."""
@@ -133,12 +135,18 @@ class Text:
         return "".join(words + value for words, value in pairs)
 
 
-def compose(wording: LiteralString, *facts: object) -> Text:
-    """Return a text with a fact for each `{}`. A fact that is a text keeps its own structure."""
-    first, *others = wording.split(_SLOT)
-    text = Text(first)
-    for fact, words in zip(facts, others, strict=True):
-        text += Text.of(fact) + Text(words)
+def compose(sentence: Template) -> Text:
+    """Return a text with a fact for each interpolation. One that is a text keeps its structure."""
+    text = Text()
+    for part in sentence:
+        if isinstance(part, str):
+            if _SLOT in part:
+                raise ValueError(f"pass {_SLOT} as a fact, and not in the wording {part!r}")
+            text += Text(part)
+        elif part.conversion or part.format_spec:
+            raise ValueError(f"format {part.expression} before it becomes a fact")
+        else:
+            text += Text.of(part.value)
     return text
 
 
@@ -148,6 +156,7 @@ def join_facts(facts: Sequence[object], limit: int = 3, separator: LiteralString
     >>> str(join_facts(["eu-1", "eu-2", "us-1", "us-2"], limit=2))
     'eu-1, eu-2 and 2 more'
     """
-    shown = facts[:limit]
-    text = compose(separator.join([_SLOT] * len(shown)), *shown)
-    return compose("{} and {} more", text, len(facts) - limit) if len(facts) > limit else text
+    text = Text()
+    for index, fact in enumerate(facts[:limit]):
+        text += Text(separator if index else "") + Text.of(fact)
+    return compose(t"{text} and {len(facts) - limit} more") if len(facts) > limit else text

@@ -209,7 +209,7 @@ def review_list(
 def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assumption | None:
     if target.lacks_deployer:
         path = target.path or "."
-        manner = compose("on its own, because Foretell found nothing that deploys it")
+        manner = compose(t"on its own, because Foretell found nothing that deploys it")
         if target.has_releases:
             return Assumption.standalone(AssumptionKind.UNREFERENCED_RELEASE, path, manner)
         return Assumption.standalone(AssumptionKind.NO_DEPLOYER, path, manner)

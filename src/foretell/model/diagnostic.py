@@ -195,7 +195,7 @@ def diagnose_no_changes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
     is_repair = all(cause.reason is Reason.REPAIRED for cause in causes)
     reason = Reason.UNREADABLE_BASE if is_repair else Reason.UNSEEN_CHANGE
     return [
-        Diagnostic.of(reason, compose("no object changes, but {}", causes[0].text), causes[0].about)
+        Diagnostic.of(reason, compose(t"no object changes, but {causes[0].text}"), causes[0].about)
     ]
 
 
@@ -222,7 +222,7 @@ def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[Text]:
 
     omitted_count = len(subjects_by_group) - _MAX_SENTENCES
     if omitted_count > 0:
-        yield compose("and {} more", omitted_count)
+        yield compose(t"and {omitted_count} more")
     yield from notes.values()
 
 
@@ -245,14 +245,14 @@ def _format_sentence(diagnostic: Diagnostic, subjects: Sequence[ObjectKey]) -> T
     ):
         return text
     if diagnostic.is_assumption:
-        return compose("{}: {}", names, text) if subjects else text
+        return compose(t"{names}: {text}") if subjects else text
     if reason is Reason.NEW_ERROR:
-        return compose("cannot render {}: {}", names, text) if subjects else text
+        return compose(t"cannot render {names}: {text}") if subjects else text
     if reason in (Reason.NOT_COMPARABLE, Reason.HIDDEN_SECRET):
-        return compose("it is unknown whether {} changes: {}", names, text)
+        return compose(t"it is unknown whether {names} changes: {text}")
     if diagnostic.is_preexisting:
-        objects = compose("some objects of {}", names) if subjects else compose("some objects")
-        return compose("{} can't be shown, but this change doesn't touch them: {}", objects, text)
+        objects = compose(t"some objects of {names}") if subjects else compose(t"some objects")
+        return compose(t"{objects} can't be shown, but this change doesn't touch them: {text}")
     if subjects:
-        return compose("changes are unknown for {}: {}", names, text)
-    return compose("changes are unknown: {}", text)
+        return compose(t"changes are unknown for {names}: {text}")
+    return compose(t"changes are unknown: {text}")

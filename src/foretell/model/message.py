@@ -34,7 +34,5 @@ def _read_sentence(sentence: str, about: ObjectKey | None) -> Text:
     if about and about.kind:
         title = re.escape(about.short.title)
         if match := re.search(rf"(?<!\S){title}(?![^\s:,])", sentence):
-            return compose(
-                "{}{}{}", sentence[: match.start()], about.short, sentence[match.end() :]
-            )
+            return compose(t"{sentence[: match.start()]}{about.short}{sentence[match.end() :]}")
     return Text.of(sentence)

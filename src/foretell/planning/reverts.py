@@ -41,8 +41,8 @@ _RECENT_COMMITS = 20
 _MAX_CANDIDATES = 3
 """How many earlier commits are tried. Each costs two plans of the deployment."""
 _SHALLOW_HINT = compose(
-    ". If this reverts a commit that the cluster has refused, fetch the history of the target "
-    "branch, for example with `fetch-depth: 0`"
+    t". If this reverts a commit that the cluster has refused, fetch the history of the target "
+    t"branch, for example with `fetch-depth: 0`"
 )
 
 
@@ -205,8 +205,7 @@ def _keeps_field(earlier: TargetRollup | None, finding: Finding) -> bool:
 
 def _make_note(finding: Finding, commit: str) -> Finding:
     caveat = compose(
-        ", but this change restores the value from commit {}. That works if the cluster has "
-        "refused the change since then, and fails if the object was recreated",
-        commit[:7],
+        t", but this change restores the value from commit {commit[:7]}. That works if the cluster "
+        t"has refused the change since then, and fails if the object was recreated"
     )
     return replace(finding.append(caveat), severity=Severity.NOTE)

@@ -19,7 +19,7 @@ from foretell.reasons import Reason
 from foretell.server.store.codec import decode, dump
 
 WEB = ObjectKey("Service", "shop", "web")
-PORT = compose("{} has no port `{}`", WEB.short, 80)
+PORT = compose(t"{WEB.short} has no port `{80}`")
 
 
 def deny(text: Text, about: ObjectKey = WEB, field: str = "spec") -> Verdict:
@@ -29,14 +29,14 @@ def deny(text: Text, about: ObjectKey = WEB, field: str = "spec") -> Verdict:
 
 
 def test_an_override_survives_a_new_wording() -> None:
-    reworded = compose("{} lacks the port `{}`", WEB.short, 80)
+    reworded = compose(t"{WEB.short} lacks the port `{80}`")
     assert deny(PORT).list_digests() == deny(reworded).list_digests()
 
 
 def test_an_override_is_bound_to_each_fact() -> None:
     verdicts = [
         deny(PORT),
-        deny(compose("{} has no port `{}`", WEB.short, 81)),
+        deny(compose(t"{WEB.short} has no port `{81}`")),
         deny(PORT, about=WEB._replace(namespace="bank")),
         deny(PORT, field="status"),
         deny(Text.of("a plug-in's sentence")),
@@ -61,7 +61,7 @@ def test_no_field_keeps_a_secret(secret: str) -> None:
         return text.replace(secret, "***")
 
     key = ObjectKey("Secret", "shop", "canary")
-    text = compose("{} reads {}", key, "canary")
+    text = compose(t"{key} reads {'canary'}")
     about = None if " " in secret else key
     if "/" in secret:
         text = Text.of(key)
@@ -78,7 +78,13 @@ def test_masking_only_the_strings_also_removes_the_facts() -> None:
 
 
 def test_a_fact_is_never_read_as_wording() -> None:
-    assert compose("{} and {}", "{}", "Charts/web").styled == "{} and Charts/web"
+    assert compose(t"{'{}'} and {'Charts/web'}").styled == "{} and Charts/web"
+
+
+@pytest.mark.parametrize("sentence", [t"{1000:,} pods", t"{'web'!r}", t"set it to {{}}"])
+def test_a_sentence_that_would_print_differently_is_refused(sentence) -> None:
+    with pytest.raises(ValueError, match="a fact"):
+        compose(sentence)
 
 
 def test_a_plug_in_can_pass_only_strings() -> None:

@@ -145,7 +145,7 @@ class World:
 
         changes = [assess_change(make_edit(*pair, cluster)) for pair in edits.items()]
         findings = tuple(
-            Finding.of(Severity.FAILS, Check.IMMUTABLE_FIELD, key, compose("{}: no", key.short))
+            Finding.of(Severity.FAILS, Check.IMMUTABLE_FIELD, key, compose(t"{key.short}: no"))
             for key in (ObjectKey.parse(title) for title in edits if edits[title] == "refused")
         )
         result = replace(make_result("manifest", *changes), findings=findings)

@@ -136,11 +136,11 @@ def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[Sourc
 def _make_source_without_deployer(target: DiscoveredTarget, file: str) -> StandaloneSource:
     if file in target.files:  # the plan may deploy the chart with other values
         manner = compose(
-            "with {} as its values, because Foretell found no other use of that file", file
+            t"with {file} as its values, because Foretell found no other use of that file"
         )
     else:
         # Don't claim that it has no deployer: one may be in a source that failed to render.
-        manner = compose("on its own, because nothing in the plan deploys it")
+        manner = compose(t"on its own, because nothing in the plan deploys it")
     return StandaloneSource(target, _name_application(target, file), manner)
 
 
@@ -229,17 +229,15 @@ def _make_source_for_deployers(
 
     # `revision` is set if a deployer tracks another branch or a tag. A template simplifies to `*`.
     if all(use.revision and "*" not in simplify(use.revision) for use in uses):
-        reason = compose("and {}", describe_revisions(uses))
+        reason = compose(t"and {describe_revisions(uses)}")
     else:
         deployers = sorted(problems, key=str)
-        reason = compose(
-            "in place of {}: {}", join_facts(deployers, limit=1), problems[deployers[0]]
-        )
+        reason = compose(t"in place of {join_facts(deployers, limit=1)}: {problems[deployers[0]]}")
 
     return StandaloneSource(
         guess=replace(target, namespace=namespace),
         application=_name_application(target, file),
-        manner=compose("on its own, {}", reason),
+        manner=compose(t"on its own, {reason}"),
     )
 
 

@@ -59,7 +59,7 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
     if assumption.kind is AssumptionKind.LIVE_DEFINITION:
         return _qualify_definition(response, Diagnostic.note(assumption.detail))
     if assumption.kind is AssumptionKind.ORDER:
-        text = compose("{}", assumption.detail).advise("Merge the policy first")
+        text = compose(t"{assumption.detail}").advise(t"Merge the policy first")
         return _qualify_definition(response, Diagnostic.of(Reason.TIMING, text))
     if _must_keep_failure(response, assumption, context):
         return response
@@ -129,7 +129,7 @@ def _exempt_defaults(done: Done, context: DispatchContext) -> Done:
 
 
 def _blame_defaults(text: Text) -> Diagnostic:
-    return Diagnostic.of(Reason.ONLY_DEFAULTS, compose("with only its default values: {}", text))
+    return Diagnostic.of(Reason.ONLY_DEFAULTS, compose(t"with only its default values: {text}"))
 
 
 def _reduce_placeholder_to_note(diagnostic: Diagnostic) -> Diagnostic:
@@ -186,7 +186,7 @@ def _qualify_job_failure(finding: Finding) -> Finding:
     is_job_update = finding.kind == "Job" and finding.check == Check.IMMUTABLE_FIELD
     if not is_job_update or finding.severity is not Severity.FAILS:
         return finding
-    caveat = compose(". The update fails if the Job still exists")
+    caveat = compose(t". The update fails if the Job still exists")
     return replace(finding.append(caveat), severity=Severity.NOTE)
 
 
@@ -201,9 +201,9 @@ def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContex
 
     text = Text.of(detail)
     if assumption.manner and all(result.has_changes is None for result in done.results):
-        text = compose("Foretell tried to render {} {}", assumption.path, assumption.manner)
+        text = compose(t"Foretell tried to render {assumption.path} {assumption.manner}")
     elif assumption.manner:
-        text = compose("{} was rendered {}", assumption.path, assumption.manner)
+        text = compose(t"{assumption.path} was rendered {assumption.manner}")
 
     is_preexisting = bool(context.current and context.proposed)
     return Diagnostic.of(Reason.RENDERED_STANDALONE, text, is_preexisting=is_preexisting)

@@ -21,8 +21,8 @@ def diagnose_sources(deployers: Sequence[SourceUse]) -> Diagnostic:
     """Return the note that states which repository or revision was assumed."""
     if names := sorted({f"`{use.missing_source}`" for use in deployers if use.missing_source}):
         text = compose(
-            "the plan assumes that the GitRepository {} is this repository", join_names(names)
-        ).advise("To confirm that, add it to `discovery.repoAliases`, as `GitRepository/NAME`")
+            t"the plan assumes that the GitRepository {join_names(names)} is this repository"
+        ).advise(t"To confirm that, add it to `discovery.repoAliases`, as `GitRepository/NAME`")
         return Diagnostic.of(Reason.ASSUMED_SOURCE, text)
 
     revisions = _name_revisions(deployers)

@@ -110,9 +110,7 @@ def describe_undeclared(fields: Iterable[UnlistedField]) -> list[RenderProblem]:
     """
     return [
         RenderProblem(
-            compose("{} isn't a field of {}", field.path, ARGO_CD.title).advise(
-                "Check its spelling"
-            ),
+            compose(t"{field.path} isn't a field of {ARGO_CD.title}").advise(t"Check its spelling"),
             Reason.UNKNOWN_FIELD,
             lacks_objects=False,
             scope=ProblemScope.SPEC if field.fix else ProblemScope.SOURCE,

@@ -108,8 +108,8 @@ def _check_for_manifests(content: bytes, file: str) -> bool:
         if _MAY_SPELL_KIND.search(text):
             raise NotRenderable(
                 Text.of(error.message).advise(
-                    "Argo CD may still find objects in it: correct the file, or add it to "
-                    "directory.exclude"
+                    t"Argo CD may still find objects in it: correct the file, or add it to "
+                    t"directory.exclude"
                 ),
                 Reason.MALFORMED_YAML,
             ) from None

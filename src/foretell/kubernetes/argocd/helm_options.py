@@ -99,8 +99,8 @@ class HelmOptions(Frozen):
         for file, count in Counter(file for file, _ in groupby(files)).items():
             if count > 1 and isinstance(file, GitPath):
                 message = compose(
-                    "valueFiles repeats {}, which Argo CD before 3.4 applies again", file.path
-                ).advise("List it once")
+                    t"valueFiles repeats {file.path}, which Argo CD before 3.4 applies again"
+                ).advise(t"List it once")
                 yield RenderProblem(
                     message, lacks_objects=False, scope=ProblemScope.FILE, file=file.path
                 )

@@ -39,9 +39,10 @@ def find_equivalent(source: ArgoSource, plugin: Fields) -> Fields:
     matching_keys = (key for key in source.plugins if fnmatchcase(name, key))
     key = name if name in source.plugins else next(matching_keys, None)
     if key is None:
+        title = f"plug-in {name}".rstrip()
         raise NotRenderable(
-            compose("only Argo CD can run the {}", f"plug-in {name}".rstrip()).advise(
-                "If it only wraps kustomize or helm, add it to `plugins` in the inventory"
+            compose(t"only Argo CD can run the {title}").advise(
+                t"If it only wraps kustomize or helm, add it to `plugins` in the inventory"
             ),
             Reason.PLUGIN,
         )
@@ -78,8 +79,8 @@ def expand_helm_options(helm: Fields, environment: BuildEnvironment) -> Fields:
     has_values = all("=" in text for option in _SET_OPTIONS for text in options[option])
     if positional or not (is_supported and has_values and all(map(_PLAIN_PATH.fullmatch, files))):
         # The words may be secret.
-        message = compose("{}args has an unsupported option or path", helm.prefix).advise(
-            "Use only --include-crds and {}, with relative paths", ", ".join(_HELM_OPTIONS)
+        message = compose(t"{helm.prefix}args has an unsupported option or path").advise(
+            t"Use only --include-crds and {', '.join(_HELM_OPTIONS)}, with relative paths"
         )
         raise NotRenderable(message, Reason.PLUGIN)
 

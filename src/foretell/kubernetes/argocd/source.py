@@ -49,9 +49,8 @@ TOOLS = ("kustomize", "helm", "directory", "plugin")
 """The fields of a source that select a tool."""
 _UNKNOWN_REVISION_PROBLEM = RenderProblem(
     compose(
-        "the Application uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff "
-        "has `{}` in its place",
-        UNKNOWN_REVISION,
+        t"the Application uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff "
+        t"has `{UNKNOWN_REVISION}` in its place"
     ),
     Reason.CLUSTER_DATA,
     lacks_objects=False,

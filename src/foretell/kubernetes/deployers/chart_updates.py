@@ -153,8 +153,8 @@ def _note_assumed_version(
 
 def _diagnose_random_fields(chart: ChartVersion, release: ReleaseObjects) -> Diagnostic:
     detail = compose(
-        "the values of the chart {} change, but no effect on its objects is visible", chart.name
-    ) + compose(". A changed value may be part of a field that differs on each render")
+        t"the values of the chart {chart.name} change, but no effect on its objects is visible"
+    ) + compose(t". A changed value may be part of a field that differs on each render")
     return Diagnostic.of(Reason.UNSEEN_CHANGE, detail, release.deployer)
 
 

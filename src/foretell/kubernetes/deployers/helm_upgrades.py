@@ -65,26 +65,24 @@ class ReleaseMoves(Frozen):
         if deleted := self.select(MoveOutcome.DELETED):
             yield (
                 compose(
-                    "the upgrade deletes {}, although the chart still has it: Helm deletes an "
-                    "object that becomes a hook or moves to crds/",
-                    _join_titles(deleted),
+                    t"the upgrade deletes {_join_titles(deleted)}, although the chart still has "
+                    t"it: Helm deletes an object that becomes a hook or moves to crds/"
                 )
             )
         if self.conflicting:
             yield (
                 compose(
-                    "the hook {} already exists, so the upgrade fails unless it uses Helm 4's "
-                    "server-side apply. Don't turn this object into a hook",
-                    _join_titles(self.conflicting),
+                    t"the hook {_join_titles(self.conflicting)} already exists, so the upgrade "
+                    t"fails unless it uses Helm 4's server-side apply. Don't turn this object into "
+                    t"a hook"
                 )
             )
         if self.may_block_upgrade and not deployer_rules.takes_ownership:
             yield (
                 compose(
-                    "Helm refuses the upgrade if {} already exists, because it was not part of "
-                    "the release: {}",
-                    _join_titles(self.may_block_upgrade),
-                    deployer_rules.ownership_hint,
+                    t"Helm refuses the upgrade if {_join_titles(self.may_block_upgrade)} already "
+                    t"exists, because it was not part of the release: "
+                    t"{deployer_rules.ownership_hint}"
                 )
             )
 

@@ -256,9 +256,8 @@ def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[Text]:
     if moved:
         yield (
             compose(
-                "only one side sets the namespace of {}: set the default namespace "
-                "(--namespace) to compare them as the same objects",
-                summarize_titles(moved),
+                t"only one side sets the namespace of {summarize_titles(moved)}: set the default "
+                t"namespace (--namespace) to compare them as the same objects"
             )
         )
 
@@ -268,9 +267,8 @@ def _describe_exposed_secrets(diffs: list[ObjectDiff]) -> Iterator[Text]:
     if identities:
         yield (
             compose(
-                "a value in {} looks like a secret, so this report masks it. Keep real secrets "
-                "in a Secret",
-                summarize_titles(identities),
+                t"a value in {summarize_titles(identities)} looks like a secret, so this report "
+                t"masks it. Keep real secrets in a Secret"
             )
         )
 
@@ -278,7 +276,7 @@ def _describe_exposed_secrets(diffs: list[ObjectDiff]) -> Iterator[Text]:
 def _describe_approximate_diffs(diffs: list[ObjectDiff]) -> Iterator[Text]:
     for diff in diffs:
         if diff.is_approximate:
-            yield compose("{}: the diff may show unchanged lines as changed", diff.identity.key)
+            yield compose(t"{diff.identity.key}: the diff may show unchanged lines as changed")
 
 
 def make_kind_result(

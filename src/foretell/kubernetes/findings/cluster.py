@@ -195,7 +195,7 @@ class Address(NamedTuple):
         """Return the title, with the namespace if `other` has a different one."""
         if self.namespace in ("", other.namespace):
             return self.mention
-        return compose("{} in {}", self, Address("Namespace", "", self.namespace))
+        return compose(t"{self} in {Address('Namespace', '', self.namespace)}")
 
     def is_sibling(self, other: Self) -> bool:
         """Return whether both have the same kind and namespace."""
@@ -206,7 +206,7 @@ class Address(NamedTuple):
         """The name in a message. It has no namespace, so that environments can share a line."""
         if any(map(str.isspace, self.name)):
             # The name of a role may have spaces, and must not pass for the rest of a message.
-            return compose("{} `{}`", self.kind, self.name.replace("`", ""))
+            return compose(t"{self.kind} `{self.name.replace('`', '')}`")
         return Text.of(ObjectKey(self.kind, "", self.name))
 
 
@@ -421,7 +421,7 @@ def report_unchecked(
         may_refuse: The skipped check is an admission policy, so the reviewer has to see the note.
     """
     subject = objects[0].identity if objects else None
-    message = compose("{}: {}", join_facts(objects), reason) if objects else Text.of(reason)
+    message = compose(t"{join_facts(objects)}: {reason}") if objects else Text.of(reason)
     return RawFinding(
         Severity.NOTE,
         Check.NOT_CHECKED,

@@ -67,7 +67,7 @@ class ObjectData:
 
     def describe_absence(self) -> Text:
         """Return the note for an optional object that isn't in git."""
-        return compose("the plan lacks the optional {}, and renders without it", self.source)
+        return compose(t"the plan lacks the optional {self.source}, and renders without it")
 
 
 class _Entries(NamedTuple):

@@ -178,6 +178,6 @@ def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
             keys = re.sub(r"\[\d++\]", "", field.path.removeprefix(prefix)).split(".")
             error.schema_path = flux_object.kind, *keys
             raise error
-    message = compose("{} isn't a field of {}", unlisted[0].path, release)
+    message = compose(t"{unlisted[0].path} isn't a field of {release}")
     fix = unlisted[0].fix
-    raise NotRenderable(message.advise("{}", fix) if fix else message, Reason.UNKNOWN_FIELD)
+    raise NotRenderable(message.advise(t"{fix}") if fix else message, Reason.UNKNOWN_FIELD)

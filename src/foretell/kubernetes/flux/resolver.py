@@ -58,8 +58,8 @@ class ReferenceResolver(Frozen):
             return _PLANNED_REPOSITORY_SPEC
 
         key = ObjectKey(kind, resolver.namespace, name)
-        message = compose("{} isn't defined in the planned files", key).advise(
-            "If it should exist, commit its manifest in the cluster's directory"
+        message = compose(t"{key} isn't defined in the planned files").advise(
+            t"If it should exist, commit its manifest in the cluster's directory"
         )
         raise NotRenderable(message, Reason.MISSING_SOURCE, missing=key)
 

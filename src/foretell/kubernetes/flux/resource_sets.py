@@ -63,7 +63,7 @@ def read_resource_set(deployer: RenderedObject, objects: Sequence[RenderedObject
     inputs = _read_inputs(deployer, spec)
     if len(templates) * len(inputs) > _MAX_RENDERS:
         raise NotRenderable(
-            compose("the ResourceSet has more than {} resources", _MAX_RENDERS).advise("Split it"),
+            compose(t"the ResourceSet has more than {_MAX_RENDERS} resources").advise(t"Split it"),
             Reason.LIMIT,
         )
     if not inputs:  # each template is still rendered once

@@ -150,7 +150,7 @@ def _read_values_file(data: ObjectData, key: str) -> tuple[dict[str, Any], list[
 def _describe_unreadable(data: ObjectData, key: str) -> RenderProblem:
     reason = "Foretell can't read it" if data.is_in_git else "no planned file defines it"
     return RenderProblem(
-        compose("the release takes values from {}, and {}", data.source, reason),
+        compose(t"the release takes values from {data.source}, and {reason}"),
         Reason.HIDDEN_VALUE,
         lacks_objects=False,
         has_placeholder=True,
@@ -236,7 +236,7 @@ def _hide_values(
             return value
         if str(value).startswith(UNREADABLE_PREFIX) and str(value).endswith("type:bool]"):
             raise NotRenderable(
-                compose("the release takes an encrypted boolean from {}", data.source),
+                compose(t"the release takes an encrypted boolean from {data.source}"),
                 Reason.HIDDEN_VALUE,
             )
 

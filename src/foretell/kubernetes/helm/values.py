@@ -89,10 +89,9 @@ def parse_values(text: str | bytes, source: str) -> dict[str, Any]:
         if encode_values(merge_values(values, document.value)) != encode_values(values):
             raise AmbiguousYaml(
                 compose(
-                    "{}, line {}: Helm 4 merges this document, and Helm 3 ignores it",
-                    source,
-                    document.line,
-                ).advise("Remove the `---` before it")
+                    t"{source}, line {document.line}: Helm 4 merges this document, and Helm 3 "
+                    t"ignores it"
+                ).advise(t"Remove the `---` before it")
             )
     return values
 

@@ -443,10 +443,10 @@ def _read_outputs(
         failure = Text.of(message)
         build = replace(build, failure=failure, is_error=_fails_deployment(build, message))
         if _MISSING_VARIABLE.search(reason):
-            return replace(build, failure=failure.advise("{}", VARIABLE_ADVICE), is_error=False)
+            return replace(build, failure=failure.advise(t"{VARIABLE_ADVICE}"), is_error=False)
         if _MISSING_STATE_VALUE.search(reason):
             return replace(
-                build, failure=failure.advise("{}", _STATE_VALUE_ADVICE), lacks_state_value=True
+                build, failure=failure.advise(t"{_STATE_VALUE_ADVICE}"), lacks_state_value=True
             )
         return _blame_older_version(build, copy, failure, reason)
 
@@ -468,7 +468,7 @@ def _blame_older_version(build: Build, copy: Path, failure: Text, reason: str) -
     if not (advice and any(phrase in reason for phrase in _UNKNOWN_INPUT)):
         return build
 
-    build = replace(build, failure=failure.advise("{}", advice))
+    build = replace(build, failure=failure.advise(t"{advice}"))
     refused = [is_newer_field(name, owner) for name, owner in _UNKNOWN_FIELD.findall(reason)]
     is_newer_condition = _REFUSED_CONDITION in reason and any(
         _BOOLEAN_CONDITION.search(read_input_text(copy, path)) for path in build.opened

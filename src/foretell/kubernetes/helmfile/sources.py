@@ -5,6 +5,7 @@ Like any source, it's reported only if its settings or its files change.
 """
 
 from collections.abc import Iterable, Sequence
+from string.templatelib import Template
 
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import APPLY, ReleaseObjects
@@ -156,10 +157,10 @@ class HelmfileSources(Frozen):
         if features:
             names = join_names(sorted(features), limit=6)
             text = compose(
-                "a plan doesn't evaluate {} in a helmfile, so the diff may be incomplete", names
+                t"a plan doesn't evaluate {names} in a helmfile, so the diff may be incomplete"
             )
             if features & {ENV, REQUIRED_ENV}:
-                text = text.advise(VARIABLE_ADVICE)
+                text = text.advise(Template(VARIABLE_ADVICE))
             notes.append(Diagnostic.of(Reason.NOT_EVALUATED, text))
         if self.release_set.is_version_0 and not self.release_set.failure:
             detail = (

@@ -205,10 +205,9 @@ class KustomizationCopier:
                 kustomization.reject_unsupported(key)  # `kubectl apply -f` accepts the file
             raise AgentRejected(
                 compose(
-                    "{}this is a Flux Kustomization, but kustomize reads a file of this name as "
-                    "its own configuration",
-                    kustomization.prefix,
-                ).advise("Rename the file")
+                    t"{kustomization.prefix}this is a Flux Kustomization, but kustomize reads a "
+                    t"file of this name as its own configuration"
+                ).advise(t"Rename the file")
             )
 
         # Flux rewrites the kustomization in its `path`, and drops the unknown fields: see
@@ -381,8 +380,8 @@ class KustomizationCopier:
         if _SSH_USER.match(reference):
             raise NotRenderable(
                 compose(
-                    "{} has a base that may be a URL or a directory", self._directory.name
-                ).advise("Write USER@HOST:PATH or ./DIRECTORY")
+                    t"{self._directory.name} has a base that may be a URL or a directory"
+                ).advise(t"Write USER@HOST:PATH or ./DIRECTORY")
             )
 
         path = self._directory.resolve(reference)

@@ -83,7 +83,7 @@ def summarize_titles(identities: Sequence[Identity]) -> Text:
     first, *others = identities
     if not others:
         return Text.of(first.key)
-    return compose("{} and {}", first.key, pluralize(len(others), "more object"))
+    return compose(t"{first.key} and {pluralize(len(others), 'more object')}")
 
 
 CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(

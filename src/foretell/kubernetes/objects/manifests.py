@@ -152,7 +152,7 @@ def _describe_override(first: Manifest, second: Manifest) -> Text:
     if second.location != first.location:
         locations += f" and {second.location}"
     return compose(
-        "{} is defined twice, in {}; the last definition wins", first.identity.key, locations
+        t"{first.identity.key} is defined twice, in {locations}; the last definition wins"
     )
 
 

@@ -277,8 +277,8 @@ class PlaceholderSearch:
         # Unless CI is known to pass the value, the chart's demand for it is the better explanation.
         cause = f"With it: {error.message}" if is_set_by_ci else f"Without it: {first.message}"
         failure = RenderProblem(
-            compose("the chart fails with a placeholder for {}", names).advise(
-                "{}. To plan it, set that value in the inventory", cause
+            compose(t"the chart fails with a placeholder for {names}").advise(
+                t"{cause}. To plan it, set that value in the inventory"
             ),
             Reason.HIDDEN_VALUE,
             cause=None if is_set_by_ci else PlaceholderFailed(),

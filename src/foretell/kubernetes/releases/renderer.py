@@ -185,7 +185,7 @@ def _reject_encrypted_files(chart: Chart) -> None:
     files = read_chart_files(chart.path)
     encrypted = {path for path, content in files.items() if content.startswith(GIT_CRYPT_HEADER)}
     if select_readable_files(encrypted, files):
-        message = compose("the chart {} reads a file that git-crypt has encrypted", chart.info.name)
+        message = compose(t"the chart {chart.info.name} reads a file that git-crypt has encrypted")
         raise NotRenderable(message, Reason.ENCRYPTED)
 
 

@@ -32,7 +32,7 @@ from foretell.prose import ObjectKey, Text, compose, join_facts
 from foretell.reasons import Reason
 
 _SEPARATE_CLUSTERS = (
-    "If the definitions are for different clusters, plan each cluster's directory separately"
+    t"If the definitions are for different clusters, plan each cluster's directory separately"
 )
 _MAX_NAMED_OBJECTS = 10
 
@@ -79,10 +79,10 @@ def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
             for key in obj.deployers
             if key and key.kind == PATH_KIND
         }
-        detail = compose(
-            "this object has a different definition in {}",
-            join_facts([compose("`{}`", path) for path in sorted(paths)]),
-        ).advise("Keep one definition, or list the paths for different clusters")
+        quoted = join_facts([compose(t"`{path}`") for path in sorted(paths)])
+        detail = compose(t"this object has a different definition in {quoted}").advise(
+            t"Keep one definition, or list the paths for different clusters"
+        )
         yield Diagnostic.of(Reason.SEVERAL_DEFINITIONS, detail, definitions[0].object_key)
 
 
@@ -125,11 +125,11 @@ def _diagnose_definitions(
         has_switch = texts == other_texts and _has_edited_definition(definitions, others)
         hides_change = has_several_changes or has_switch
         detail = compose(
-            "several applications change this object, and only one of these changes is shown"
+            t"several applications change this object, and only one of these changes is shown"
         )
     else:
         hides_change = texts != other_texts
-        detail = compose("this object is defined several times").advise(_SEPARATE_CLUSTERS)
+        detail = compose(t"this object is defined several times").advise(_SEPARATE_CLUSTERS)
 
     if not hides_change:
         return None
@@ -173,9 +173,8 @@ def diagnose_shared_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[D
 
     for edits, keys in keys_by_edits.items():
         detail = compose(
-            "the diff merges several definitions of {}: {}",
-            join_facts(keys, limit=_MAX_NAMED_OBJECTS),
-            edits.describe(),
+            t"the diff merges several definitions of {join_facts(keys, limit=_MAX_NAMED_OBJECTS)}: "
+            t"{edits.describe()}"
         )
         first_chain = min(edits.old or edits.new, key=_list_titles)
         yield Diagnostic.of(Reason.SHARED_OBJECT, detail, first_chain[-1])
@@ -225,7 +224,7 @@ class _Edits(NamedTuple):
         for verb, chains in groups.items():
             ordered = sorted(chains, key=_list_titles)
             if names := [_name_deployer(chain, all_chains) for chain in ordered]:
-                clauses.append(compose("{} {}", verb, join_facts(names)))
+                clauses.append(compose(t"{verb} {join_facts(names)}"))
         return join_facts(clauses, len(clauses), "; ")
 
 

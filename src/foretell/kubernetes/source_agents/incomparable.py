@@ -255,7 +255,7 @@ def _describe_objects(
 
 def _describe_object(key: ObjectKey, reason: Reason, action: str) -> Diagnostic:
     text = compose(
-        "the object may be {}, but the old or the new version can't be fully rendered", action
+        t"the object may be {action}, but the old or the new version can't be fully rendered"
     )
     return Diagnostic.of(reason, text, key)
 

@@ -61,10 +61,8 @@ def _explain_render(render: Render, failed: Sequence[Render]) -> Render:
             return problem
         if problem.omits_values:  # the chart is rendered anyway, which its reason stands for
             message = compose(
-                "the release takes values from {}, which may be in {} ({})",
-                missing.key,
-                failure.source,
-                failure.reason.cause,
+                t"the release takes values from {missing.key}, which may be in {failure.source} "
+                t"({failure.reason.cause})"
             )
             return replace(problem, message=message)
         return replace(problem, message=failure.describe(missing), reason=failure.reason)

@@ -117,9 +117,7 @@ def _add_placeholders(render: Render, spec: DeploySpec) -> Render:
 
     sources = {placeholder.source for placeholder in spec.placeholders if placeholder.text}
     notes = [
-        Diagnostic.of(
-            Reason.NOTE, compose("a chart gets a placeholder for a value from {}", source)
-        )
+        Diagnostic.of(Reason.NOTE, compose(t"a chart gets a placeholder for a value from {source}"))
         for source in sorted(sources, key=str)
     ]
     return replace(render, charts=charts, notes=(*render.notes, *notes))

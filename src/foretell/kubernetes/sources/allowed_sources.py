@@ -83,9 +83,9 @@ def _require_pin(location: GitPath) -> None:
     """Refuse another branch of the planned repository. A commit or tag is allowed."""
     if not _is_tag_or_commit(location):
         raise NotRenderable(
-            compose("the source tracks {}", location.revision).advise(
-                "If you merge into that branch, set `discovery.branch`, or the agent's `branch` "
-                "for a deployment that you list yourself"
+            compose(t"the source tracks {location.revision}").advise(
+                t"If you merge into that branch, set `discovery.branch`, or the agent's `branch` "
+                t"for a deployment that you list yourself"
             ),
             Reason.OTHER_REVISION,
         )
@@ -106,9 +106,9 @@ def _check_unlisted(
         return
 
     raise NotRenderable(
-        compose("the files to deploy are in {}", _mask_query(url)).advise(
-            "If that is the repository being planned, add the URL to repoAliases. Otherwise, "
-            "add it to allowedSources"
+        compose(t"the files to deploy are in {_mask_query(url)}").advise(
+            t"If that is the repository being planned, add the URL to repoAliases. Otherwise, add "
+            t"it to allowedSources"
         ),
         Reason.NOT_ALLOWED,
     )
@@ -131,8 +131,8 @@ def authorize_file(file: RemoteFile, config: DirectoryConfig, *, allows_unlisted
     """Return the URL to download. An unlisted one must contain a commit or tag."""
     if file.url not in config.allowed_sources and not (allows_unlisted and find_pin(file)):
         raise NotRenderable(
-            compose("this plan isn't allowed to download {}", file.url).advise(
-                "To allow it, add the URL to allowedSources"
+            compose(t"this plan isn't allowed to download {file.url}").advise(
+                t"To allow it, add the URL to allowedSources"
             ),
             Reason.NOT_ALLOWED,
         )

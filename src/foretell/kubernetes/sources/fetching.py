@@ -126,7 +126,7 @@ class SourceFetcher:
         if tag := find_newest(versions, location.revision):
             return tag
         raise NotRenderable(
-            compose("{} has no tag in the range {}", name, location.revision), Reason.NOT_FETCHED
+            compose(t"{name} has no tag in the range {location.revision}"), Reason.NOT_FETCHED
         )
 
     async def _unpack(self, artifact: RemoteChart, path: str) -> Path:

@@ -186,9 +186,9 @@ class SourceFailure(Frozen):
 
     def describe(self, missing: MissingObject) -> Text:
         """Return the sentence that replaces the claim that the object isn't in git."""
-        subject = missing.key or compose("the list of Argo CD's clusters")
+        subject = missing.key or compose(t"the list of Argo CD's clusters")
         return compose(
-            "{} may be in {}, which can't be rendered: {}", subject, self.source, self.message
+            t"{subject} may be in {self.source}, which can't be rendered: {self.message}"
         )
 
 

@@ -134,7 +134,7 @@ def _substitute(document: YamlDocument, substitution: Substitution) -> _Substitu
             return _Substituted(document)
 
     names = (str(get_map(value, "metadata").get(key) or "") for key in ("namespace", "name"))
-    failure = compose("post build failed for {}", ObjectKey(value["kind"], *names))
+    failure = compose(t"post build failed for {ObjectKey(value['kind'], *names)}")
     try:
         expansion = substitution.expand(document.text)
     except InvalidSubstitution as error:
@@ -146,10 +146,8 @@ def _substitute(document: YamlDocument, substitution: Substitution) -> _Substitu
         refusal = _make_refusal(
             FluxCheck.VARIABLES,
             compose(
-                "{}: variable not set (strict mode): {}. Flux before 2.9 leaves it empty. Set "
-                "it, or write $${ for a literal ${",
-                failure,
-                unset,
+                t"{failure}: variable not set (strict mode): {unset}. Flux before 2.9 leaves it "
+                t"empty. Set it, or write $${{ for a literal ${{"
             ),
         )
     if expansion.text != document.text:
@@ -170,7 +168,7 @@ def _apply_flux_namespace(
     has_namespaced_crd = kind in crd_is_cluster_scoped
     if not identity.namespace and (has_namespaced_crd or is_namespaced(kind)):
         reason = "namespace not specified. Set metadata.namespace or spec.targetNamespace"
-        refusal = _make_refusal(FluxCheck.NAMESPACE, compose("{} {}", identity.key, reason))
+        refusal = _make_refusal(FluxCheck.NAMESPACE, compose(t"{identity.key} {reason}"))
         return replace(manifest, identity=identity._replace(namespace="default")), [refusal]
     return manifest, []
 
@@ -192,9 +190,7 @@ def _apply_flux_decryption(
     identity = manifest.identity
     if identity.group_kind == ("", "Secret"):
         reason = "is SOPS encrypted, configuring decryption is required: set spec.decryption"
-        return manifest, [
-            _make_refusal(FluxCheck.DECRYPTION, compose("{} {}", identity.key, reason))
-        ]
+        return manifest, [_make_refusal(FluxCheck.DECRYPTION, compose(t"{identity.key} {reason}"))]
     return manifest, []
 
 
@@ -232,7 +228,7 @@ def _refuse_duplicates(identities: Iterable[Identity]) -> Iterator[RenderProblem
     seen = set()
     for identity in identities:
         if identity in seen:
-            message = compose("kustomize build failed: {} is defined twice", identity.key)
+            message = compose(t"kustomize build failed: {identity.key} is defined twice")
             yield _make_refusal(FluxCheck.FILES, message)
         seen.add(identity)
 

@@ -58,8 +58,8 @@ def parse_remote(reference: str) -> Remote | None:
     if "#" in reference or repeats_parameter or _INVALID_IN_QUERY.search(query):
         # Kustomize parses such URLs differently, and could deploy another revision or file.
         raise NotRenderable(
-            compose("a URL has a `#`, or a repeated or invalid parameter").advise(
-                "Remove that part of the URL"
+            compose(t"a URL has a `#`, or a repeated or invalid parameter").advise(
+                t"Remove that part of the URL"
             )
         )
 

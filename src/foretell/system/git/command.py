@@ -218,9 +218,9 @@ def make_remote_error(
     details = tail(completed.stderr)
     message = f"git could not read {repository}: {details or 'no reason given'}"
     if _PROXY_REFUSAL.search(details):
-        return AgentRejected(Text.of(message).advise("Check the proxy's credentials and rules"))
+        return AgentRejected(Text.of(message).advise(t"Check the proxy's credentials and rules"))
     if any(part in details.lower() for part in _PERMANENT_ERRORS):
-        return AgentRejected(Text.of(message).advise("Check the URL and the credentials"))
+        return AgentRejected(Text.of(message).advise(t"Check the URL and the credentials"))
     return AgentUnavailable(message)
 
 

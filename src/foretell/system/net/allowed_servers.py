@@ -93,9 +93,9 @@ class Network(Frozen):
             if _looks_public(url):
                 return proxy
             raise InvalidRequest(
-                compose(
-                    "cannot find {}, and {} may be a private server", url.host, url.origin
-                ).advise("Add the host to FORETELL_PRIVATE_HOSTS to let the proxy connect to it")
+                compose(t"cannot find {url.host}, and {url.origin} may be a private server").advise(
+                    t"Add the host to FORETELL_PRIVATE_HOSTS to let the proxy connect to it"
+                )
             ) from None
 
         if not all(map(self._allows_address, addresses)):  # the proxy may choose any
@@ -217,8 +217,8 @@ def _looks_public(url: Url) -> bool:
 
 def _make_private_host_error(host: str) -> InvalidRequest:
     return InvalidRequest(
-        compose("{} is not a public server", host).advise(
-            "Add it to FORETELL_PRIVATE_HOSTS to allow connections to it"
+        compose(t"{host} is not a public server").advise(
+            t"Add it to FORETELL_PRIVATE_HOSTS to allow connections to it"
         )
     )
 

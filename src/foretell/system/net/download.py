@@ -67,9 +67,9 @@ class Downloader(Frozen):
         """Return a file. Raises AgentUnavailable if a retry may help, else AgentRejected."""
         response = await self.request(url)
         if response.status != 200:
-            text = compose("cannot download {}: status {}", _omit_query(url), response.status)
+            text = compose(t"cannot download {_omit_query(url)}: status {response.status}")
             is_refusal = response.status in (401, 403)
-            raise AgentRejected(text.advise("Check the credentials") if is_refusal else text)
+            raise AgentRejected(text.advise(t"Check the credentials") if is_refusal else text)
         return response.body
 
     async def request(
@@ -98,7 +98,7 @@ class Downloader(Frozen):
             raise AgentUnavailable(error.message) from error
         except InvalidRequest as error:
             error_type = DownloadTooLarge if isinstance(error, ResponseTooLarge) else AgentRejected
-            raise error_type(compose("cannot download {}: {}", shown_url, error.text)) from error
+            raise error_type(compose(t"cannot download {shown_url}: {error.text}")) from error
 
         if response.status >= 500 or response.status in _RETRIES.statuses:
             raise AgentUnavailable(f"cannot download {shown_url}: status {response.status}")

@@ -97,11 +97,10 @@ def _find_replacements_that_collide(destroyed: Sequence[Change]) -> Iterator[Fin
         if change.is_routine and not is_known_unique:
             continue  # it only publishes a new version under the same name
 
+        must = "must" if is_known_unique else "may have to"
         message = compose(
-            "{} with `create_before_destroy`, but keeps its `{}`, which {} be unique",
-            _describe(change),
-            attribute,
-            "must" if is_known_unique else "may have to",
+            t"{_describe(change)} with `create_before_destroy`, but keeps its `{attribute}`, which "
+            t"{must} be unique"
         )
         severity = Severity.FAILS if is_known_unique else Severity.NOTE
         yield Finding.of(
@@ -118,7 +117,7 @@ def _find_duplicates(changes: Sequence[Change], plan: ParsedPlan) -> Iterator[Fi
         for change in others:
             if "create" in change.actions:
                 message = compose(
-                    "`{}` gets the same `{}` as `{}`", change.address, attribute, first.address
+                    t"`{change.address}` gets the same `{attribute}` as `{first.address}`"
                 )
                 yield Finding.of(
                     Severity.FAILS,
@@ -158,14 +157,14 @@ def _find_protected(destroyed: Sequence[Change]) -> Iterator[Finding]:
 
         values = _get_values(change.before)
         reasons = {
-            attribute: compose("is on") for attribute, _ in find_matches(values, PROTECTIONS)
+            attribute: compose(t"is on") for attribute, _ in find_matches(values, PROTECTIONS)
         }
         takes_snapshot = change.type in SNAPSHOT_TYPES and values.get(SKIP_FINAL_SNAPSHOT) is False
         if takes_snapshot and not values.get(FINAL_SNAPSHOT):
-            reasons[FINAL_SNAPSHOT] = compose("is missing, and `{}` is off", SKIP_FINAL_SNAPSHOT)
+            reasons[FINAL_SNAPSHOT] = compose(t"is missing, and `{SKIP_FINAL_SNAPSHOT}` is off")
 
         for attribute, reason in reasons.items():
-            message = compose("{}, but its `{}` {}", _describe(change), attribute, reason)
+            message = compose(t"{_describe(change)}, but its `{attribute}` {reason}")
             yield Finding.of(
                 Severity.FAILS,
                 Check.DELETION_PROTECTION,
@@ -183,11 +182,8 @@ def _describe_renames(renames: list[Change]) -> Iterator[Finding]:
         loss = ", without its data" if any(map(_loses_data, block.renames)) else ""
         snippet = f"moved {{\n  from = {old}\n  to   = {new}\n}}"
         message = compose(
-            "`{}` is destroyed and created again as `{}`{}. To rename it, add this to the "
-            "root module",
-            old,
-            new,
-            loss,
+            t"`{old}` is destroyed and created again as `{new}`{loss}. To rename it, add this to "
+            t"the root module"
         )
         yield Finding.of(
             Severity.BREAKS, Check.MISSING_MOVED, ObjectKey.at(old), message, snippet=snippet
@@ -206,12 +202,10 @@ def _find_unguarded(changes: Sequence[Change], unguarded: Collection[str]) -> It
             continue
 
         if change.is_destructive:
-            message = compose(
-                "{}, and this change removes its `prevent_destroy`", _describe(change)
-            )
+            message = compose(t"{_describe(change)}, and this change removes its `prevent_destroy`")
             yield Finding.of(Severity.BREAKS, check, ObjectKey.at(change.address), message)
         elif change.after is not None:
-            message = compose("`{}` loses its `prevent_destroy`", block)
+            message = compose(t"`{block}` loses its `prevent_destroy`")
             yield Finding.of(Severity.NOTE, check, ObjectKey.at(block), message)
 
 
@@ -219,7 +213,7 @@ def _find_lost_data(destroyed: Sequence[Change], renamed: Collection[str]) -> It
     """Find deletions of data, except at the `renamed` addresses, which have their own finding."""
     for change in destroyed:
         if _loses_data(change) and not change.deposed and change.address not in renamed:
-            message = compose("{}, which deletes its data", _describe(change))
+            message = compose(t"{_describe(change)}, which deletes its data")
             yield Finding.of(
                 Severity.BREAKS, Check.LOST_DATA, ObjectKey.at(change.address), message
             )
@@ -241,4 +235,5 @@ def _loses_data(change: Change) -> bool:
 
 
 def _describe(change: Change) -> Text:
-    return compose("`{}` is {}", change.address, "replaced" if change.is_replace else "destroyed")
+    verb = "replaced" if change.is_replace else "destroyed"
+    return compose(t"`{change.address}` is {verb}")

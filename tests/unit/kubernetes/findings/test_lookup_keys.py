@@ -137,13 +137,13 @@ def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:
     """An example of a new check, which relates a custom resource to a workload."""
     for queue in cluster.head.list_kind(("example.test", "Queue")):
         if queue.value["spec"]["size"] > 1 and cluster.head.list_kind(("apps", "Deployment")):
-            yield queue.report(Severity.NOTE, Check.REPLICAS, (), compose("too large"))
+            yield queue.report(Severity.NOTE, Check.REPLICAS, (), compose(t"too large"))
 
 
 @pytest.mark.parametrize(
     ("declared", "missed"),
     [
-        (lookups.NOTHING, [compose("too large")]),
+        (lookups.NOTHING, [compose(t"too large")]),
         ((lambda update: update.surroundings,), []),
         ([lookups.on_nonroutine_edit(("example.test", "Queue"))], []),
     ],

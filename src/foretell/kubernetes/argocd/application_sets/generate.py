@@ -191,8 +191,8 @@ def _drop_duplicate_names(
 def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
     if source.clusters is None and source.uses_clusters:
         yield RenderProblem(
-            compose("the list of Argo CD's clusters isn't in git").advise(
-                "Commit their cluster Secrets, or list them under `clusters` in the inventory"
+            compose(t"the list of Argo CD's clusters isn't in git").advise(
+                t"Commit their cluster Secrets, or list them under `clusters` in the inventory"
             ),
             Reason.UNKNOWN_CLUSTERS,
             cause=MissingObject(),
@@ -209,8 +209,8 @@ def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
     if unreadable:
         names = join_names(unreadable, limit=1)
         yield RenderProblem(
-            compose("cannot read the name and the server of the cluster in {}", names).advise(
-                "List the clusters under `clusters` in the inventory"
+            compose(t"cannot read the name and the server of the cluster in {names}").advise(
+                t"List the clusters under `clusters` in the inventory"
             ),
             Reason.UNKNOWN_CLUSTERS,
             fingerprint=digest("clusters", *unreadable),

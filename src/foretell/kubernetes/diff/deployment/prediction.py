@@ -145,11 +145,11 @@ class Deployers:
         resumed = (
             deployer.head_or_base.deployer for deployer in self._deployers if deployer.is_resumed
         )
-        wording = "{} is resumed, and also applies all changes since it was suspended"
-        return [
-            Diagnostic.of(Reason.RESUMED, compose(wording, key), key).masked(mask)
-            for key in resumed
-        ]
+        diagnostics = []
+        for key in resumed:
+            text = compose(t"{key} is resumed, and also applies all changes since it was suspended")
+            diagnostics.append(Diagnostic.of(Reason.RESUMED, text, key).masked(mask))
+        return diagnostics
 
     def _make_object(
         self, diff: ObjectDiff, claims: ObjectClaims, sides: PreparedObjects

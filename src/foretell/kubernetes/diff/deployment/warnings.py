@@ -51,25 +51,23 @@ def list_deployer_warnings(deployer: DeployerChange) -> Iterator[Text | str]:
         yield _describe_new_identity(old, new, deployer.changed_release_setting)
     if new.is_recreated and deployer.deletes_its_objects:
         yield compose(
-            "{} is {}, which also deletes the objects that it deploys", key, deployer.own_effect
+            t"{key} is {deployer.own_effect}, which also deletes the objects that it deploys"
         )
     if deployer.releases_earlier_edits:
         yield (
             compose(
-                "{} gets a new version of its chart, which also releases all earlier edits of "
-                "the chart since {}. This plan doesn't show those",
-                key,
-                old.chart.version,
+                t"{key} gets a new version of its chart, which also releases all earlier edits of "
+                t"the chart since {old.chart.version}. This plan doesn't show those"
             )
         )
 
     if deployer.is_suspended_too_late and not deployer.is_resumed:
-        yield compose("{} may apply this change before it's suspended: suspend it first", key)
+        yield compose(t"{key} may apply this change before it's suspended: suspend it first")
 
     is_argo = deployer.rules.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
     if is_argo and deployer.starts_pruning:
         yield compose(
-            "{} starts to prune, and also deletes the objects that it has kept so far", key
+            t"{key} starts to prune, and also deletes the objects that it has kept so far"
         )
 
 
@@ -102,7 +100,7 @@ def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[Diagnost
                 if is_parent
                 else f"the {deployer.head_or_base.kind}"
             )
-            text = compose("{} applies its changes {}", subject, deployer.delay)
+            text = compose(t"{subject} applies its changes {deployer.delay}")
             # The other delays keep the change from being deployed at all.
             yield Diagnostic.note(text, is_preexisting=deployer.delay == MANUAL_SYNC)
 
@@ -120,7 +118,7 @@ def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[Diag
             identities_by_warning[conflict].append(obj.diff.identity)
 
     for note, identities in identities_by_warning.items():
-        text = compose("{}: {}", summarize_titles(identities), note.text)
+        text = compose(t"{summarize_titles(identities)}: {note.text}")
         yield Diagnostic.note(text, is_preexisting=note.is_preexisting)
 
 
@@ -143,10 +141,8 @@ def _describe_move(old_deployer: ObjectKey | None, new_claims: Sequence[Claim]) 
     old = old_deployer or "the old deployer"
     new = join_facts(_list_deployers(new_claims) or ["the new deployer"])
     return compose(
-        "{} can delete this object before {} adopts it. Protect it from deletion in an "
-        "earlier commit",
-        old,
-        new,
+        t"{old} can delete this object before {new} adopts it. Protect it from deletion in an "
+        t"earlier commit"
     )
 
 
@@ -158,8 +154,10 @@ def _describe_existing_conflict(case: ObjectCase) -> Diagnostic | None:
     is_affected = case.is_changed or old != new
     is_hook = case.new is not None and read_hook_phases(case.new)
     if stays_shared and is_affected and not is_hook:
-        wording = "{} and {} both deploy this object, and overwrite each other"
-        text = compose(wording, join_facts(new[:-1]), new[-1])
+        *others, last = new
+        text = compose(
+            t"{join_facts(others)} and {last} both deploy this object, and overwrite each other"
+        )
         return Diagnostic.note(text, is_preexisting=old == new)
     return None
 

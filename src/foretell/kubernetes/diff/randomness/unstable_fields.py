@@ -141,7 +141,7 @@ class UnstableValues(Frozen):
 
         fields = pluralize(count, "field differs", "fields differ")
         if lacks_values:  # charts often generate a password only if none is passed
-            return [compose("{} on each render with the planned values", fields)]
+            return [compose(t"{fields} on each render with the planned values")]
 
         workloads = sorted(
             identity.key
@@ -150,11 +150,11 @@ class UnstableValues(Frozen):
             and any(path[:2] == ("spec", "template") for path in paths)
         )
         effect = (
-            compose("; a sync will restart {}", join_facts(workloads, len(workloads)))
+            compose(t"; a sync will restart {join_facts(workloads, len(workloads))}")
             if workloads
             else ""
         )
-        return [compose("{} on each render{}", fields, effect)]
+        return [compose(t"{fields} on each render{effect}")]
 
 
 def find_unstable_values(*revisions: Sequence[Objects]) -> UnstableValues:

@@ -69,7 +69,7 @@ def find_probes_without_port(state: ClusterState) -> Iterator[RawFinding]:
                     continue
 
                 message = compose(
-                    "The `{}` of {} uses port `{}`, which doesn't exist", probe, workload, port
+                    t"The `{probe}` of {workload} uses port `{port}`, which doesn't exist"
                 )
                 field = (*workload.pod_path, *path, *port_path)
                 yield workload.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, field, message)
@@ -93,8 +93,8 @@ def check_probed_numbers(cluster: Transition) -> Iterator[RawFinding]:
         for path, container in list_containers(new.pod):
             for probe, port, port_path in _list_probes(container):
                 if port in moved:
-                    message = compose("The `{}` of {} still uses port `{}`", probe, new, port)
-                    message += compose(", which this change moves to `{}`", moved[port])
+                    message = compose(t"The `{probe}` of {new} still uses port `{port}`")
+                    message += compose(t", which this change moves to `{moved[port]}`")
                     field = (*new.pod_path, *path, *port_path)
                     yield new.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, field, message)
 
@@ -136,7 +136,7 @@ def check_lost_variables(cluster: Transition) -> Iterator[RawFinding]:
             removed_names = old_variables.names - new_variables.names
             for name in sorted(used_names & removed_names):
                 message = compose(
-                    "{} still uses the variable `{}`, which this change removes", new, name
+                    t"{new} still uses the variable `{name}`, which this change removes"
                 )
                 field = (*new.pod_path, *path)
                 yield new.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, field, message)
@@ -176,7 +176,7 @@ def find_forbidden_root(state: ClusterState) -> Iterator[RawFinding]:
             context = pod_context | get_map(container, "securityContext")
             if context.get("runAsNonRoot") is True and context.get("runAsUser") == 0:
                 message = compose(
-                    "{} can't start a container: `runAsNonRoot` forbids `runAsUser: 0`", workload
+                    t"{workload} can't start a container: `runAsNonRoot` forbids `runAsUser: 0`"
                 )
                 field = (*workload.pod_path, *path, "securityContext")
                 yield workload.report(Severity.BREAKS, Check.REFUSED_PODS, field, message)
@@ -198,7 +198,7 @@ def check_image_names(cluster: Transition) -> Iterator[RawFinding]:
             image = container.get("image")
             if isinstance(image, str) and _is_invalid_image(image):
                 message = compose(
-                    "{} can't start a container: `{}` isn't a valid image name", new, image
+                    t"{new} can't start a container: `{image}` isn't a valid image name"
                 )
                 field = (*new.pod_path, *path, "image")
                 yield new.report(Severity.BREAKS, Check.REFUSED_PODS, field, message)
@@ -234,12 +234,8 @@ def find_shared_ports(state: ClusterState) -> Iterator[RawFinding]:
                 first = container_by_port.setdefault(port, name)
                 if first != name:
                     message = compose(
-                        "The containers `{}` and `{}` of {} both declare port `{}`, but "
-                        "only one can listen on it",
-                        first,
-                        name,
-                        workload,
-                        port,
+                        t"The containers `{first}` and `{name}` of {workload} both declare port "
+                        t"`{port}`, but only one can listen on it"
                     )
                     field = (*workload.pod_path, *path, "ports")
                     yield workload.report(Severity.NOTE, Check.DUPLICATE_PORT, field, message)
@@ -261,7 +257,7 @@ def check_trailing_newlines(cluster: Transition) -> Iterator[RawFinding]:
 
             # A newline is normal in a file, so a new key counts only if it becomes a variable.
             if key in old_data or _is_read_as_variable(cluster.head, secret.address, key):
-                message = compose("The value of `{}` in {} ends with a newline", key, secret)
+                message = compose(t"The value of `{key}` in {secret} ends with a newline")
                 yield secret.report(Severity.NOTE, Check.TRAILING_NEWLINE, ("data", key), message)
 
 

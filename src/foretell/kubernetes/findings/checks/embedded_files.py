@@ -76,9 +76,9 @@ def check_embedded_files(cluster: Transition) -> Iterator[RawFinding]:
             if failure is None or _find_syntax_error(old_text, language):
                 continue
 
-            message = compose("{}: `{}` is no longer valid {}", new, file_name, language)
+            message = compose(t"{new}: `{file_name}` is no longer valid {language}")
             if failure.line_number:
-                message += compose(", at its line {}", failure.line_number)
+                message += compose(t", at its line {failure.line_number}")
             severity = Severity.BREAKS if language in _STRICT_LANGUAGES else Severity.NOTE
             yield new.report(severity, Check.INVALID_FILE, path, message)
 

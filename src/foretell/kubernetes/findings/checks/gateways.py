@@ -45,7 +45,7 @@ def find_unadmitted_routes(state: ClusterState) -> Iterator[RawFinding]:
             reasons = [_explain_refusal(state, route, gateway, listener) for listener in listeners]
             if listeners and all(reason is not None for reason in reasons):
                 message = compose(
-                    "{} doesn't admit {}: `allowedRoutes` exclude {}", gateway, route, reasons[0]
+                    t"{gateway} doesn't admit {route}: `allowedRoutes` exclude {reasons[0]}"
                 )
                 yield route.report(Severity.BREAKS, Check.NOT_PERMITTED, link.path, message)
 
@@ -68,11 +68,11 @@ def _explain_refusal(
         case _:
             is_admitted = True
     if not is_admitted:
-        return compose("the namespace `{}`", namespace)
+        return compose(t"the namespace `{namespace}`")
 
     kinds = [entry.get("kind") for entry in get_maps(allowed, "kinds")]
     if kinds and route.identity.kind not in kinds:
-        return compose("the kind `{}`", route.identity.kind)
+        return compose(t"the kind `{route.identity.kind}`")
     return None
 
 
@@ -110,11 +110,8 @@ def find_missing_grants(state: ClusterState) -> Iterator[RawFinding]:
 
             if not any(_may_grant(grant, referrer.address, target) for grant in grants):
                 message = compose(
-                    "{} {} {} in the namespace `{}`, and no ReferenceGrant there allows that",
-                    referrer,
-                    link.verb,
-                    target,
-                    target.namespace,
+                    t"{referrer} {link.verb} {target} in the namespace `{target.namespace}`, and "
+                    t"no ReferenceGrant there allows that"
                 )
                 yield referrer.report(Severity.BREAKS, Check.NOT_PERMITTED, link.path, message)
 

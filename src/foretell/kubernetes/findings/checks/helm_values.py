@@ -68,14 +68,14 @@ def check_chart_upgrades(cluster: Transition) -> Iterator[RawFinding]:
         if old is None:
             continue
 
-        name = compose("The chart {} {}", new.name, new.version)
+        name = compose(t"The chart {new.name} {new.version}")
         known = set(old.known_values)
-        lost = [compose("`{}`", path) for path in new.unknown_values if path in known]
+        lost = [compose(t"`{path}`") for path in new.unknown_values if path in known]
         if lost:
-            message = compose("{} no longer has the value {}", name, join_facts(lost))
+            message = compose(t"{name} no longer has the value {join_facts(lost)}")
             yield pair.report(Check.UNKNOWN_VALUES, message)
         if pair.release.deployer_rules.runs_helm and new.reads_more_than(old):
-            message = compose("{} now queries the cluster, so its real objects may differ", name)
+            message = compose(t"{name} now queries the cluster, so its real objects may differ")
             yield pair.report(Check.ASKS_CLUSTER, message)
 
 
@@ -101,13 +101,13 @@ def check_unread_values(cluster: Transition) -> Iterator[RawFinding]:
             # Charts can share a values file. `meant` is a similar path that this chart does read.
             is_for_other_chart = value.path in read_by_any_chart and not value.meant
             if not is_for_other_chart and _is_new_mistake(cluster, pair, value):
-                hint = compose(" (did you mean `{}`?)", value.meant) if value.meant else ""
-                names.append(compose("`{}`{}", value.path, hint))
+                hint = compose(t" (did you mean `{value.meant}`?)") if value.meant else ""
+                names.append(compose(t"`{value.path}`{hint}"))
         if names:
             # A release without an old version may only have moved, or failed to render.
-            value_noun = compose("the new value" if pair.old else "the value")
+            value_noun = compose(t"the new value" if pair.old else t"the value")
             message = compose(
-                "The chart {} doesn't read {} {}", pair.new.name, value_noun, join_facts(names)
+                t"The chart {pair.new.name} doesn't read {value_noun} {join_facts(names)}"
             )
             yield pair.report(Check.UNKNOWN_VALUES, message)
 
@@ -138,13 +138,13 @@ def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
 
     Helm silently drops the first, so the pods lose the request that it sets.
     """
-    advice = compose("so only the last one counts")
+    advice = compose(t"so only the last one counts")
     for pair in _pair_charts(cluster):
         preexisting = pair.old.repeated_keys if pair.old else ()
         for file, key in pair.new.repeated_keys:
             if (file, key) not in preexisting:
                 yield pair.report(
-                    Check.REPEATED_KEY, compose("{} has `{}` twice, {}", file, key, advice)
+                    Check.REPEATED_KEY, compose(t"{file} has `{key}` twice, {advice}")
                 )
 
     for old, new in cluster.list_written():
@@ -157,7 +157,7 @@ def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
             if not keys:
                 continue
             for key in sorted(keys - _list_repeated_keys(old_text)):
-                message = compose("{}: `{}` has `{}` twice, {}", new, path[-1], key, advice)
+                message = compose(t"{new}: `{path[-1]}` has `{key}` twice, {advice}")
                 yield new.report(Severity.NOTE, Check.REPEATED_KEY, path, message)
 
 
@@ -207,10 +207,8 @@ def check_large_numbers(cluster: Transition) -> Iterator[RawFinding]:
         for path, number in added:
             shown = number if (path, number) in visible else MASK
             message = compose(
-                "{} has `{}`, which few programs read as a whole number. Quote the Helm "
-                "value, or print it with `int64`",
-                new,
-                shown,
+                t"{new} has `{shown}`, which few programs read as a whole number. Quote the Helm "
+                t"value, or print it with `int64`"
             )
             yield new.report(Severity.NOTE, Check.LARGE_NUMBER, path, message)
 

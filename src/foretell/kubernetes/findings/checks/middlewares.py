@@ -46,10 +46,10 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
                 continue  # another repository, or a skipped source, may have the Middleware
 
             message = compose(
-                "{} uses the middleware `{}`, which the manifests don't have", ingress, name
+                t"{ingress} uses the middleware `{name}`, which the manifests don't have"
             )
             if full_name:
-                message += compose(". Did you mean `{}`?", full_name)
+                message += compose(t". Did you mean `{full_name}`?")
             yield ingress.report(
                 severity, Check.MISSING_OBJECT, MIDDLEWARES_PATH, message, cause=removed
             )

@@ -41,7 +41,7 @@ def check_lost_addresses(cluster: Transition) -> Iterator[RawFinding]:
         old_type = get_field(old.value, "spec", "type")
         if _rank_exposure(new) < _rank_exposure(old):
             lost = "external address" if old_type == "LoadBalancer" else "node ports"
-            message = compose("{} is no longer a `{}`, and loses its {}", new, old_type, lost)
+            message = compose(t"{new} is no longer a `{old_type}`, and loses its {lost}")
             yield new.report(Severity.NOTE, Check.LOST_ADDRESS, ("spec", "type"), message)
 
     for old in cluster.removed:
@@ -49,7 +49,7 @@ def check_lost_addresses(cluster: Transition) -> Iterator[RawFinding]:
             continue
         if renamed := find_renamed(cluster, old):
             message = compose(
-                "{} replaces {}, so its `LoadBalancer` can get another address", renamed, old
+                t"{renamed} replaces {old}, so its `LoadBalancer` can get another address"
             )
             yield renamed.report(Severity.NOTE, Check.LOST_ADDRESS, ("metadata", "name"), message)
 
@@ -68,16 +68,16 @@ def check_exposed_services(cluster: Transition) -> Iterator[RawFinding]:
         if _rank_exposure(new) > _rank_exposure(old):
             path = ("spec", "type")
             message = compose(
-                "{} becomes a `{}`, which is reachable from outside the cluster", new, new_type
+                t"{new} becomes a `{new_type}`, which is reachable from outside the cluster"
             )
         elif new_type == "LoadBalancer" and _is_internal(old) and not _is_internal(new):
             path = ("metadata", "annotations")
             message = compose(
-                "The load balancer of {} is no longer internal, and may become public", new
+                t"The load balancer of {new} is no longer internal, and may become public"
             )
         elif new_type == "LoadBalancer" and _limits_sources(old) and not _limits_sources(new):
             path = ("spec", "loadBalancerSourceRanges")
-            message = compose("The load balancer of {} now accepts traffic from all addresses", new)
+            message = compose(t"The load balancer of {new} now accepts traffic from all addresses")
         else:
             continue
         yield new.report(Severity.NOTE, Check.EXPOSED, path, message)
@@ -134,7 +134,7 @@ def check_host_names(cluster: Transition) -> Iterator[RawFinding]:
     for service in removed:
         for client in clients_by_host.get((service.address.name, service.address.namespace), ()):
             message = compose(
-                "{} still has the host name of {}, which this change removes", client, service
+                t"{client} still has the host name of {service}, which this change removes"
             )
             # A source that failed to render may still define the Service.
             is_alias = get_field(client.value, "spec", "externalName")
@@ -178,7 +178,7 @@ def find_duplicate_routes(state: ClusterState) -> Iterator[RawFinding]:
                 route = f"{class_name} {path.get('pathType')} {url}"
                 first = ingress_by_route.setdefault(route, ingress)
                 if first is not ingress:
-                    message = compose("{} and {} both route `{}`", first, ingress, url)
+                    message = compose(t"{first} and {ingress} both route `{url}`")
                     yield ingress.report(
                         Severity.NOTE,
                         Check.DUPLICATE_ROUTE,

@@ -39,7 +39,7 @@ def find_blocked_dns(state: ClusterState) -> Iterator[RawFinding]:
         if not any(map(_may_allow_dns, rules)):
             policy = policies[0]
             message = compose(
-                "{} limits the egress of {}, and no known policy allows DNS", policy, workload
+                t"{policy} limits the egress of {workload}, and no known policy allows DNS"
             )
             yield workload.report(Severity.NOTE, Check.NETWORK_POLICY, (), message, cause=policy)
 
@@ -83,7 +83,7 @@ def check_isolated_pods(cluster: Transition) -> Iterator[RawFinding]:
 
     for policy, workloads in workloads_by_policy.items():
         message = compose(
-            "{} blocks all traffic to {} that no rule allows", policy, join_facts(workloads)
+            t"{policy} blocks all traffic to {join_facts(workloads)} that no rule allows"
         )
         yield policy.report(
             Severity.NOTE, Check.NETWORK_POLICY, ("spec",), message, cause=workloads[0]
@@ -112,9 +112,7 @@ def check_lost_policies(cluster: Transition) -> Iterator[RawFinding]:
 
         for (policy, effect), workloads in workloads_by_loss.items():
             names = join_facts(workloads)
-            message = compose(
-                "Without {}, the {} of {} {}", policy, direction.lower(), names, effect
-            )
+            message = compose(t"Without {policy}, the {direction.lower()} of {names} {effect}")
             yield policy.report(Severity.NOTE, Check.NETWORK_POLICY, (), message)
 
 
@@ -139,8 +137,8 @@ def check_allowed_ports(cluster: Transition) -> Iterator[RawFinding]:
         for old_port, new_port in moved.items():
             policy = policy_by_port.get(old_port)
             if policy and new_port not in policy_by_port:
-                message = compose("{} still allows port `{}` of {}", policy, old_port, new)
-                message += compose(", and not its new `{}`", new_port)
+                message = compose(t"{policy} still allows port `{old_port}` of {new}")
+                message += compose(t", and not its new `{new_port}`")
                 path = ("spec", "ingress")
                 yield policy.report(Severity.BREAKS, Check.NETWORK_POLICY, path, message, cause=new)
 

@@ -65,11 +65,11 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         name = target.describe_beside(intended or target)
-        message = compose("{} {} {}, which the manifests don't have", referrer, link.verb, name)
+        message = compose(t"{referrer} {link.verb} {name}, which the manifests don't have")
         if intended:
-            message += compose(". They have {}", ObjectKey(*intended))
+            message += compose(t". They have {ObjectKey(*intended)}")
         elif cluster.input.has_render_problems:
-            message += compose(", unless a source that isn't rendered has it")
+            message += compose(t", unless a source that isn't rendered has it")
 
         is_certain = _is_flux_dependency(referrer, link) and not cluster.input.has_render_problems
         severity = Severity.BREAKS if is_certain else Severity.NOTE
@@ -175,11 +175,7 @@ def find_missing_secret_keys(state: ClusterState) -> Iterator[RawFinding]:
             keys = operators.list_secret_keys(generator)
             if keys and link.part not in keys:
                 message = compose(
-                    "{} {} key `{}`, which {} doesn't create",
-                    referrer,
-                    link.verb,
-                    link.part,
-                    generator,
+                    t"{referrer} {link.verb} key `{link.part}`, which {generator} doesn't create"
                 )
                 yield referrer.report(
                     Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=generator

@@ -83,14 +83,10 @@ def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
                 continue
 
             if _is_added(cluster, link, provider) and _is_applied_before(workload, provider):
-                key = compose("key `{}` of ", link.part) if link.part else ""
+                key = compose(t"key `{link.part}` of ") if link.part else ""
                 message = compose(
-                    "{} {} {}{}, which is created only after it. Create that in an earlier "
-                    "hook or sync wave",
-                    workload,
-                    link.verb,
-                    key,
-                    link.target,
+                    t"{workload} {link.verb} {key}{link.target}, which is created only after it. "
+                    t"Create that in an earlier hook or sync wave"
                 )
                 yield workload.report(
                     Severity.BREAKS, Check.WRONG_ORDER, link.path, message, cause=provider
@@ -218,13 +214,11 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
 
         reported_kinds.add(kind)
         description = (
-            "its CRD" if installer is crd else compose("{}, which installs its CRD", installer)
+            "its CRD" if installer is crd else compose(t"{installer}, which installs its CRD")
         )
         message = compose(
-            "{} is applied together with {}. Unless the cluster has that CRD already, "
-            "neither is deployed",
-            resource,
-            description,
+            t"{resource} is applied together with {description}. Unless the cluster has that CRD "
+            t"already, neither is deployed"
         )
         severity = Severity.BREAKS if crd else Severity.NOTE
         yield resource.report(severity, Check.WRONG_ORDER, ("kind",), message)

@@ -100,11 +100,9 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
                 cause = new
                 is_accident = _is_removed(cluster, old_account)
                 message = compose(
-                    "{} now runs as {}, but {} still grants its role to {}",
-                    new,
-                    new_account.describe_beside(old_account),
-                    new_binding,
-                    old_account.describe_beside(new_account),
+                    t"{new} now runs as {new_account.describe_beside(old_account)}, but "
+                    t"{new_binding} still grants its role to "
+                    t"{old_account.describe_beside(new_account)}"
                 )
             else:
                 # The binding is removed, or has other subjects.
@@ -114,10 +112,7 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
                     added_subjects = _list_subjects(new_binding) - _list_subjects(old_binding)
                 is_accident = _misnames_account(cluster.head, added_subjects, new_account)
                 message = compose(
-                    "{} no longer grants its role to {}, which {} used",
-                    old_binding,
-                    old_account,
-                    new,
+                    t"{old_binding} no longer grants its role to {old_account}, which {new} used"
                 )
 
             severity = Severity.BREAKS if is_accident else Severity.NOTE
@@ -161,7 +156,7 @@ def check_renamed_subjects(cluster: Transition) -> Iterator[RawFinding]:
 
         for binding in bindings.get(old.address, ()):
             message = compose(
-                "{} still grants its role to {}, which this change renames", binding, old
+                t"{binding} still grants its role to {old}, which this change renames"
             )
             severity = Severity.NOTE if is_unresolved(new.address) else Severity.BREAKS
             yield binding.report(severity, Check.LOST_PERMISSIONS, _SUBJECTS, message, cause=old)
@@ -199,7 +194,7 @@ def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
         if workload.is_idle or list_images(old.pod) != list_images(workload.pod):
             continue
         for role, lost in list_losses(find_account(workload)):
-            message = compose("{} no longer allows {} to {}", role, workload, join_facts(lost))
+            message = compose(t"{role} no longer allows {workload} to {join_facts(lost)}")
             yield role.report(Severity.NOTE, Check.LOST_PERMISSIONS, ("rules",), message)
 
 

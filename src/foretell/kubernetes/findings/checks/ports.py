@@ -70,7 +70,7 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
                 continue
 
             names = join_facts(backends)
-            message = compose("{} targets port `{}`, which {} doesn't have", service, target, names)
+            message = compose(t"{service} targets port `{target}`, which {names} doesn't have")
             path = ("spec", "ports", index, "targetPort")
             cause = changed_backend or service
             yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message, cause=cause)
@@ -106,7 +106,7 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             severity = Severity.BREAKS if breaks_traffic else Severity.NOTE
             # The verb is a fact, so that an override tells this finding from a removed port.
             message = compose(
-                "{} targets port `{}`, which {} doesn't {}", service, target, backends[0], "declare"
+                t"{service} targets port `{target}`, which {backends[0]} doesn't {'declare'}"
             )
             path = ("spec", "ports", index, "targetPort")
             yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message)
@@ -138,12 +138,8 @@ def check_protocols(cluster: Transition) -> Iterator[RawFinding]:
                 continue
 
             message = compose(
-                "{} sends {} to port `{}` of {}, which is for {}",
-                service,
-                port.protocol,
-                target,
-                join_facts(backends),
-                min(pod_protocols),
+                t"{service} sends {port.protocol} to port `{target}` of {join_facts(backends)}, "
+                t"which is for {min(pod_protocols)}"
             )
             severity = Severity.NOTE if target.isdigit() else Severity.BREAKS
             cause = service if cluster.is_changed(service) else backends[0]
@@ -194,7 +190,7 @@ def check_monitored_ports(cluster: Transition) -> Iterator[RawFinding]:
                 if port in lost_ports:
                     cause = monitored[0]
                     message = compose(
-                        "{} scrapes port `{}`, which {} no longer has", monitor, port, cause
+                        t"{monitor} scrapes port `{port}`, which {cause} no longer has"
                     )
                     yield monitor.report(
                         Severity.BREAKS, Check.MISSING_KEY_OR_PORT, path, message, cause=cause

@@ -46,9 +46,9 @@ def check_new_privileges(cluster: Transition) -> Iterator[RawFinding]:
                 gains = _list_new_subjects(old, new)
                 is_limited = new.identity.kind == "RoleBinding" and role.kind == "ClusterRole"
                 verb = (
-                    compose("grants {} in its namespace to", role)
+                    compose(t"grants {role} in its namespace to")
                     if is_limited
-                    else compose("grants {} to", role)
+                    else compose(t"grants {role} to")
                 )
                 yield from _report_gains(new, ("subjects",), verb, _quote(gains))
             elif "rules" in new.value:
@@ -59,7 +59,7 @@ def _report_gains(
     subject: ClusterObject, path: FieldPath, verb: Text | str, gains: Sequence[str]
 ) -> Iterator[RawFinding]:
     if gains:
-        message = compose("{} {} {}", subject, verb, join_facts(gains))
+        message = compose(t"{subject} {verb} {join_facts(gains)}")
         yield subject.report(Severity.NOTE, Check.MORE_PRIVILEGES, path, message)
 
 

@@ -67,7 +67,7 @@ def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
         namespace = get_field(application.value, "spec", "destination", "namespace")
         if namespace and not _permits_namespace(project, application, str(namespace)):
             message = compose(
-                "{} doesn't permit the namespace `{}` of {}", project, namespace, application
+                t"{project} doesn't permit the namespace `{namespace}` of {application}"
             )
             path = ("spec", "destination")
             yield application.report(
@@ -88,9 +88,7 @@ def check_project_sources(cluster: Transition) -> Iterator[RawFinding]:
 
     for application, project, url, url_path in _list_unpermitted_sources(cluster.head):
         if (project, url) not in in_use:
-            message = compose(
-                "{} doesn't permit the repository `{}` of {}", project, url, application
-            )
+            message = compose(t"{project} doesn't permit the repository `{url}` of {application}")
             yield application.report(
                 Severity.BREAKS, Check.NOT_PERMITTED, url_path, message, cause=project
             )
@@ -182,9 +180,7 @@ def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:
                 refused_by_reason[reason].append(new)
 
         for reason, refused in refused_by_reason.items():
-            message = compose(
-                "{} doesn't permit {}, so {} can't deploy ", project, reason, application
-            )
+            message = compose(t"{project} doesn't permit {reason}, so {application} can't deploy ")
             message += join_facts(refused)
             yield refused[0].report(Severity.BREAKS, Check.NOT_PERMITTED, (), message)
 
@@ -203,7 +199,7 @@ def _explain_refusal(
         denied = get_maps(spec, "clusterResourceBlacklist")
         is_allowed = _lists_kind(allowed, new)  # denied by default
     if not is_allowed or _lists_kind(denied, new):
-        return compose("the kind `{}`", new.identity.kind)
+        return compose(t"the kind `{new.identity.kind}`")
 
     namespace = new.identity.namespace
     if not is_namespaced or not namespace:
@@ -212,7 +208,7 @@ def _explain_refusal(
         return None  # left to `find_unpermitted_applications`
     if _permits_namespace(project, application, namespace):
         return None
-    return compose("the namespace `{}`", namespace)
+    return compose(t"the namespace `{namespace}`")
 
 
 def _find_project(state: ClusterState, application: ClusterObject) -> ClusterObject | None:

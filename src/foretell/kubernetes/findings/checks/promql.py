@@ -81,7 +81,7 @@ def _report(resource: ClusterObject, rule: _Rule, error: str, secrets: Secrets) 
     masked_query = secrets.mask_text(rule.query).replace(MASK, "masked")
     masked_error = _find_error(masked_query) or "syntax error"
     reason = shorten(secrets.mask_text(masked_error), _MAX_ERROR_LENGTH)
-    message = compose("{}: the query of `{}` isn't valid PromQL: {}", resource, rule.name, reason)
+    message = compose(t"{resource}: the query of `{rule.name}` isn't valid PromQL: {reason}")
     return resource.report(severity, Check.INVALID_QUERY, rule.path, message)
 
 

@@ -46,7 +46,7 @@ def find_wrong_units(state: ClusterState) -> Iterator[RawFinding]:
         field = ("spec", "resources", "requests", "storage")
         value = get_at(claim.value, field)
         if mistake := _find_mistake("storage", value):
-            message = compose("{} sets `requests.storage` to `{}`, {}", claim, value, mistake)
+            message = compose(t"{claim} sets `requests.storage` to `{value}`, {mistake}")
             yield claim.report(Severity.NOTE, Check.WRONG_UNIT, field, message)
 
 
@@ -60,7 +60,7 @@ def _check_container(
                 continue
 
             setting = f"{section}.{resource}"
-            message = compose("{} sets `{}` to `{}`, {}", workload, setting, value, mistake)
+            message = compose(t"{workload} sets `{setting}` to `{value}`, {mistake}")
             severity = Severity.BREAKS if _FATAL_MISTAKES.get(setting) is mistake else Severity.NOTE
             field = (*workload.pod_path, *path, "resources", section, resource)
             yield workload.report(severity, Check.WRONG_UNIT, field, message)

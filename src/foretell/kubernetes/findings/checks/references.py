@@ -59,14 +59,14 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
 
         generator = generators.get(link.target)
         cause = generator or deleted[link.target]
-        message = compose("{} still {} {}, which ", referrer, link.verb, link.target)
+        message = compose(t"{referrer} still {link.verb} {link.target}, which ")
         if generator:
-            message += compose("{} no longer creates", cause)
+            message += compose(t"{cause} no longer creates")
         else:
             verb = "renames" if find_renamed(cluster, cause) else "deletes"
-            message += compose("this change {}", verb)
+            message += compose(t"this change {verb}")
         if cluster.needs_pruning(cause):
-            message += compose(" {}", IF_PRUNED)
+            message += compose(t" {IF_PRUNED}")
 
         severity = Severity.BREAKS
         if caveat := _explain_harmless_removal(cluster, referrer, link, cause):
@@ -118,11 +118,11 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
 
             intended = _guess_intended(cluster, old_target, target)
             name = target.describe_beside(old_target)
-            message = compose("{} now {} {}, which the manifests don't have", new, link.verb, name)
+            message = compose(t"{new} now {link.verb} {name}, which the manifests don't have")
             if intended:
-                message += compose(". They have {}", intended.identity.key)
+                message += compose(t". They have {intended.identity.key}")
             elif cluster.input.has_render_problems:
-                message += compose(", unless a source that isn't rendered has it")
+                message += compose(t", unless a source that isn't rendered has it")
 
             looks_accidental = intended is not None or link.verb is LinkVerb.SCALES
             is_certain = (
@@ -178,10 +178,10 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
         )
 
         message = compose(
-            "The manifests don't have the namespace `{}` of {}", name, join_facts(misplaced)
+            t"The manifests don't have the namespace `{name}` of {join_facts(misplaced)}"
         )
         if intended:
-            message += compose(". Did you mean `{}`?", intended)
+            message += compose(t". Did you mean `{intended}`?")
         severity = Severity.BREAKS if is_certain else Severity.NOTE
         path = ("metadata", "namespace")
         yield misplaced[0].report(severity, Check.MISSING_OBJECT, path, message)
@@ -238,15 +238,13 @@ def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
         if link.target.kind == "Secret" and operators.may_be_generated(cluster, link.target):
             continue  # an operator also writes this Secret, and may add the key
 
-        part = compose("{} `{}` of {}", _PART_NOUNS[link.target.kind], link.part, link.target)
+        part = compose(t"{_PART_NOUNS[link.target.kind]} `{link.part}` of {link.target}")
         if is_removed:
             cause = target
-            message = compose(
-                "{} still {} {}, which this change removes", referrer, link.verb, part
-            )
+            message = compose(t"{referrer} still {link.verb} {part}, which this change removes")
         else:
             cause = referrer
-            message = compose("{} {} {}, which doesn't exist", referrer, link.verb, part)
+            message = compose(t"{referrer} {link.verb} {part}, which doesn't exist")
         yield referrer.report(
             Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=cause
         )
@@ -295,7 +293,7 @@ def check_dependency_cycles(cluster: Transition) -> Iterator[RawFinding]:
                 continue
             if new.address in find_reachable(link.target, list_prerequisites):
                 message = compose(
-                    "{} and {} depend on each other, so neither is deployed", new, link.target
+                    t"{new} and {link.target} depend on each other, so neither is deployed"
                 )
                 yield new.report(Severity.BREAKS, Check.DEPENDENCY_CYCLE, link.path, message)
 
@@ -326,10 +324,10 @@ def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
         if lost and not cluster.head.find(scope.address):
             names = join_facts(lost)
             message = compose(
-                "Deleting {} also deletes {}, which the manifests still have", scope, names
+                t"Deleting {scope} also deletes {names}, which the manifests still have"
             )
             if cluster.needs_pruning(scope):
-                message += compose(", {}", IF_PRUNED)
+                message += compose(t", {IF_PRUNED}")
             severity = Severity.NOTE if cluster.input.has_render_problems else Severity.BREAKS
             yield scope.report(severity, Check.DELETED_SCOPE, (), message)
 

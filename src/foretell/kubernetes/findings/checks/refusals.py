@@ -101,10 +101,10 @@ def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
 
         for path in change.immutable_fields:
             limit = "can't shrink" if path == CLAIM_SIZE else "is immutable"
-            message = compose("{}: `{}` {}", new, path, limit)
+            message = compose(t"{new}: `{path}` {limit}")
             severity = Severity.FAILS
             if caveat := _find_caveat(old, new, path, cluster.input.kube_version):
-                message += compose(". The update fails {}", caveat)
+                message += compose(t". The update fails {caveat}")
                 severity = Severity.NOTE
             yield new.report(severity, Check.IMMUTABLE_FIELD, tuple(path.split(".")), message)
 
@@ -174,7 +174,7 @@ def check_removed_apis(cluster: Transition) -> Iterator[RawFinding]:
         severity = Severity.NOTE if may_be_served else Severity.FAILS
         api_version = new.value["apiVersion"]
         message = compose(
-            "{} uses `{}`, which Kubernetes 1.{} has removed", new, api_version, removed_in
+            t"{new} uses `{api_version}`, which Kubernetes 1.{removed_in} has removed"
         )
         yield new.report(severity, Check.REMOVED_API, ("apiVersion",), message)
 
@@ -197,9 +197,7 @@ def check_crd_versions(cluster: Transition) -> Iterator[RawFinding]:
         for resource in cluster.head.objects.values():
             if _read_type(resource) in dropped_types:
                 api_version = resource.value["apiVersion"]
-                message = compose(
-                    "{} uses `{}`, which {} no longer serves", resource, api_version, crd
-                )
+                message = compose(t"{resource} uses `{api_version}`, which {crd} no longer serves")
                 yield resource.report(
                     Severity.FAILS, Check.REMOVED_API, ("apiVersion",), message, cause=crd
                 )
@@ -248,9 +246,7 @@ def check_misspelled_kinds(cluster: Transition) -> Iterator[RawFinding]:
                 and old.value | {"kind": kind} == new.value
             )
             severity = Severity.FAILS if only_case_differs or only_kind_changes else Severity.NOTE
-            message = compose(
-                "{}: no known CRD defines `{}`. Did you mean `{}`?", new, kind, intended
-            )
+            message = compose(t"{new}: no known CRD defines `{kind}`. Did you mean `{intended}`?")
             yield new.report(severity, Check.UNKNOWN_KIND, ("kind",), message)
 
 
@@ -274,7 +270,7 @@ def check_default_classes(cluster: Transition) -> Iterator[RawFinding]:
         added = promoted[-1]
         severity = Severity.FAILS if kind == _PRIORITY_CLASS else Severity.NOTE
         effect = "only one can be" if kind == _PRIORITY_CLASS else "the newer one wins"
-        message = compose("{} and {} are both the default, and {}", added, other, effect)
+        message = compose(t"{added} and {other} are both the default, and {effect}")
         yield added.report(severity, Check.SEVERAL_DEFAULTS, path, message)
 
 

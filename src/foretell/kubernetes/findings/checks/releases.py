@@ -53,14 +53,12 @@ def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
     """
     for _, resource, facts in cluster.updates:
         if facts.effect is Effect.RECREATED and facts.impact is Impact.DATA_LOSS:
-            reason = compose(": {}", facts.reason) if facts.reason else ""
+            reason = compose(t": {facts.reason}") if facts.reason else ""
             if facts.needs_pruning:
-                reason = compose("{}, {}", reason, IF_PRUNED)
+                reason = compose(t"{reason}, {IF_PRUNED}")
             message = compose(
-                "{} is deleted and created again, and can lose its data{}. To keep it, "
-                "first deploy a change that turns off its pruning",
-                resource,
-                reason,
+                t"{resource} is deleted and created again, and can lose its data{reason}. To keep "
+                t"it, first deploy a change that turns off its pruning"
             )
             yield resource.report(Severity.NOTE, Check.RECREATED, (), message)
 
@@ -82,9 +80,7 @@ def check_several_deployers(cluster: Transition) -> Iterator[RawFinding]:
             resource = cluster.head.objects.get(identity)
             if resource and not resource.is_hook:
                 names = join_facts(sorted(deployers), len(deployers), " and ")
-                message = compose(
-                    "{} is deployed by {}, which overwrite each other", resource, names
-                )
+                message = compose(t"{resource} is deployed by {names}, which overwrite each other")
                 yield resource.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
 
 
@@ -126,12 +122,9 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
 
         for conflict, objects in refused.items():
             message = compose(
-                "Helm refuses to install {} with the release `{}`, because the owner is "
-                "`{}` (invalid ownership metadata). Uninstall that release first, or {}",
-                join_facts(objects),
-                conflict.new_release,
-                conflict.old_release,
-                conflict.hint,
+                t"Helm refuses to install {join_facts(objects)} with the release "
+                t"`{conflict.new_release}`, because the owner is `{conflict.old_release}` (invalid "
+                t"ownership metadata). Uninstall that release first, or {conflict.hint}"
             )
             finding = objects[0].report(Severity.FAILS, Check.SEVERAL_OWNERS, (), message)
             yield replace(finding, application=application.name)

@@ -53,19 +53,19 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
         restart, reason = _predict_rollout(workload)
         if restart is _Restart.NEVER:
             message = compose(
-                "The pod template of {} changes, but nothing restarts it: {}", workload, reason
+                t"The pod template of {workload} changes, but nothing restarts it: {reason}"
             )
             yield workload.report(Severity.NOTE, Check.NO_RESTART, _TEMPLATE, message)
             continue
 
-        message = compose("{} restarts", workload)
+        message = compose(t"{workload} restarts")
         # Reports need all these facts, to tell whether each checksum follows from a shown change.
         used = dict.fromkeys(link.target for link in list_config_links(workload))
         if configs := [changed[address] for address in used if address in changed]:
-            message += compose(" with the changed {}", join_facts(configs, limit=len(configs)))
+            message += compose(t" with the changed {join_facts(configs, limit=len(configs))}")
         yield workload.report(Severity.NOTE, Check.RESTART, _TEMPLATE, message)
         if restart is _Restart.WITH_DOWNTIME:
-            message = compose("{} is down while it restarts, because {}", workload, reason)
+            message = compose(t"{workload} is down while it restarts, because {reason}")
             finding = workload.report(Severity.NOTE, Check.DOWNTIME, ("spec",), message)
             yield replace(finding, reason=reason)
 
@@ -155,11 +155,11 @@ def check_config_changes(cluster: Transition) -> Iterator[RawFinding]:
 
 
 def _report_config_change(workload: ClusterObject, link: Link, config: ClusterObject) -> RawFinding:
-    message = compose("{} changes, but nothing restarts {}", config, workload)
+    message = compose(t"{config} changes, but nothing restarts {workload}")
     # The kubelet updates mounted files in a running pod, except those with `subPath`.
     mounts = list_mounts(workload, link) if link.verb is LinkVerb.MOUNTS else []
     if mounts and not any("subPath" in mount for mount in mounts):
-        message += compose(". The change takes effect only if the application reloads its files")
+        message += compose(t". The change takes effect only if the application reloads its files")
     return workload.report(Severity.NOTE, Check.NO_RESTART, link.path, message, cause=config)
 
 
@@ -198,8 +198,8 @@ def check_stopped_workloads(cluster: Transition) -> Iterator[RawFinding]:
         if not new.pod or not new.is_idle or old.is_idle or new.is_hook:
             continue
         if new.replicas == 0:
-            message = compose("{} stops running: `replicas` is 0", new)
+            message = compose(t"{new} stops running: `replicas` is 0")
             yield new.report(Severity.NOTE, Check.DOWNTIME, ("spec", "replicas"), message)
         elif get_field(new.value, "spec", "suspend") is True:
-            message = compose("{} stops running: `suspend` is true", new)
+            message = compose(t"{new} stops running: `suspend` is true")
             yield new.report(Severity.NOTE, Check.DOWNTIME, ("spec", "suspend"), message)

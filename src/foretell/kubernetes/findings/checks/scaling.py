@@ -51,11 +51,9 @@ def check_dropped_replicas(cluster: Transition) -> Iterator[RawFinding]:
     for old, new, _ in cluster.updates:
         is_unset = get_field(new.value, *_REPLICAS) is None
         if new.identity.group_kind in ROLLING_KINDS and is_unset and (old.replicas or 0) > 1:
-            message = compose(
-                "Without `replicas`, {} can drop from {} pods to 1", new, old.replicas
-            )
+            message = compose(t"Without `replicas`, {new} can drop from {old.replicas} pods to 1")
             if scalers := _map_autoscalers(cluster.head).get(new):
-                message += compose(", until {} reacts", scalers[0])
+                message += compose(t", until {scalers[0]} reacts")
             yield new.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message)
 
 
@@ -70,13 +68,11 @@ def find_contested_replicas(state: ClusterState) -> Iterator[RawFinding]:
     for workload, (scaler, *others) in _map_autoscalers(state).items():
         if workload.replicas:
             message = compose(
-                "{} sets `replicas`, so each deployment undoes what {} has scaled", workload, scaler
+                t"{workload} sets `replicas`, so each deployment undoes what {scaler} has scaled"
             )
             yield workload.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message, cause=scaler)
         if others and not workload.is_idle:
-            message = compose(
-                "{} and {} both scale {}, so neither works", scaler, others[0], workload
-            )
+            message = compose(t"{scaler} and {others[0]} both scale {workload}, so neither works")
             yield workload.report(Severity.BREAKS, Check.AUTOSCALER, (), message, cause=others[0])
 
 
@@ -94,7 +90,7 @@ def check_autoscaler_requests(cluster: Transition) -> Iterator[RawFinding]:
         has_worked = scaler.identity in cluster.base.objects
         severity = Severity.BREAKS if has_worked else Severity.NOTE
         message = compose(
-            "{} can't scale {}: a container has no `requests.{}`", scaler, workload, resource
+            t"{scaler} can't scale {workload}: a container has no `requests.{resource}`"
         )
         path = ("spec", "metrics")
         yield scaler.report(severity, Check.AUTOSCALER, path, message, cause=workload)
@@ -143,7 +139,7 @@ def check_lost_autoscalers(cluster: Transition) -> Iterator[RawFinding]:
         new = cluster.head.objects.get(old.identity)
         if new and new not in still_scaled and new.replicas is None:
             message = compose(
-                "{} no longer scales {}, which keeps its current number of pods", scaler, new
+                t"{scaler} no longer scales {new}, which keeps its current number of pods"
             )
             yield new.report(Severity.NOTE, Check.AUTOSCALER, (), message, cause=scaler)
 
@@ -185,9 +181,7 @@ def find_exceeded_quotas(state: ClusterState) -> Iterator[RawFinding]:
 
             users = [workload for workload in workloads if usage[workload]]
             users.sort(key=lambda workload: -usage[workload])
-            message = compose(
-                "The pods of {} exceed `{}` of {} together", join_facts(users), key, quota
-            )
+            message = compose(t"The pods of {join_facts(users)} exceed `{key}` of {quota} together")
             path = ("spec", "hard", key)
             yield quota.report(Severity.NOTE, Check.REFUSED_PODS, path, message, cause=users[0])
 
@@ -225,7 +219,7 @@ def check_budgets(cluster: Transition) -> Iterator[RawFinding]:
 
         old = cluster.base.objects.get(workload.identity)
         severity = Severity.BREAKS if old and not old.is_idle else Severity.NOTE
-        message = compose("{}, so draining a node hangs", reason)
+        message = compose(t"{reason}, so draining a node hangs")
         yield budget.report(severity, Check.DISRUPTION_BUDGET, ("spec",), message, cause=workload)
 
 
@@ -247,12 +241,12 @@ def _list_blocked_evictions(state: ClusterState) -> Iterator[_BlockedEviction]:
         for workload in workloads:
             first = budget_by_workload.setdefault(workload, budget)
             if first is not budget:
-                reason = compose("{} and {} both select the pods of {}", first, budget, workload)
+                reason = compose(t"{first} and {budget} both select the pods of {workload}")
                 yield _BlockedEviction(budget, workload, reason)
 
         pods = _count_min_pods(workloads, scalers)
         if workloads and pods is not None and not _allows_eviction(spec, pods):
-            reason = compose("{} allows no eviction of {}", budget, workloads[0])
+            reason = compose(t"{budget} allows no eviction of {workloads[0]}")
             yield _BlockedEviction(budget, workloads[0], reason)
 
 

@@ -109,13 +109,13 @@ def _describe_lost_backends(
 ) -> Text:
     lasting = [backend for backend in backends if backend.identity in cluster.head.objects]
     if lasting:
-        return compose("The selector of {} no longer matches {}", service, join_facts(lasting))
+        return compose(t"The selector of {service} no longer matches {join_facts(lasting)}")
 
     message = compose(
-        "{} loses the pods of {}, which this change deletes", service, join_facts(backends)
+        t"{service} loses the pods of {join_facts(backends)}, which this change deletes"
     )
     if any(map(cluster.needs_pruning, backends)):
-        message += compose(" {}", IF_PRUNED)
+        message += compose(t" {IF_PRUNED}")
     return message
 
 
@@ -149,7 +149,7 @@ def check_new_services(cluster: Transition) -> Iterator[RawFinding]:
 
             label = f"{wrong_keys[0]}: {selector[wrong_keys[0]]}"
             message = compose(
-                "The selector of {} matches no known pod: {} lacks `{}`", service, workload, label
+                t"The selector of {service} matches no known pod: {workload} lacks `{label}`"
             )
             is_certain = has_typo and takes_over_traffic(cluster, service)
             severity = Severity.BREAKS if is_certain else Severity.NOTE
@@ -168,7 +168,7 @@ def check_added_backends(cluster: Transition) -> Iterator[RawFinding]:
         backends = list_backends(cluster.head, service, _WORKLOAD_KINDS)
         added = [new for new in backends if new not in old_backends and not new.is_hook]
         if added and old_backends.intersection(backends):
-            message = compose("{} now also selects the pods of {}", service, join_facts(added))
+            message = compose(t"{service} now also selects the pods of {join_facts(added)}")
             cause = service if cluster.is_changed(service) else added[0]
             yield service.report(
                 Severity.NOTE, Check.WIDER_SELECTOR, _SELECTOR, message, cause=cause
@@ -209,7 +209,7 @@ def _check_selector_field(
             or may_exist_elsewhere(cluster, namespace, list(find_strings(selector)))
         )
         severity = Severity.NOTE if may_match_elsewhere else Severity.BREAKS
-        message = compose("A selector of {} no longer matches {}", new, join_facts(lost))
+        message = compose(t"A selector of {new} no longer matches {join_facts(lost)}")
         cause = new if is_edited else lost[0]
         yield new.report(severity, Check.EMPTY_SELECTOR, path, message, cause=cause)
 
@@ -308,7 +308,7 @@ def _find_outdated_selectors(
         for path, selector in _guess_selectors(subject.value.get("spec"), ("spec",)):
             did_match = matches_selector(selector, old_labels)
             if did_match and not matches_selector(selector, bumped_labels):
-                message = compose("{} still selects the old version label of {}", subject, new)
+                message = compose(t"{subject} still selects the old version label of {new}")
                 yield subject.report(Severity.NOTE, Check.EMPTY_SELECTOR, path, message, cause=new)
 
 

@@ -42,7 +42,7 @@ def check_data_size(cluster: Transition) -> Iterator[RawFinding]:
             continue
         old_size = _measure_data(old) if old else 0
         if old_size <= _MAX_DATA_BYTES < _measure_data(new):
-            message = compose("{} has more than {} MiB of data", new, _MAX_DATA_MIB)
+            message = compose(t"{new} has more than {_MAX_DATA_MIB} MiB of data")
             yield new.report(Severity.FAILS, Check.TOO_LARGE, ("data",), message)
 
 
@@ -72,9 +72,7 @@ def check_annotation_size(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         limit = f"{_MAX_ANNOTATION_KIB} KiB"
-        message = compose(
-            "{} is too large for the annotation of client-side apply ({})", new, limit
-        )
+        message = compose(t"{new} is too large for the annotation of client-side apply ({limit})")
         severity = Severity.NOTE if new.apply_method is ApplyMethod.UNKNOWN else Severity.FAILS
         yield new.report(severity, Check.TOO_LARGE, ("metadata", "annotations"), message)
 
@@ -105,7 +103,7 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
         subject = "The Helm release" if is_known_release else "A Helm release"
         verb = "exceeds" if is_certain else "may exceed"
         message = compose(
-            "{} with {} {} the {} MiB that Helm can store", subject, changed, verb, _MAX_DATA_MIB
+            t"{subject} with {changed} {verb} the {_MAX_DATA_MIB} MiB that Helm can store"
         )
         severity = Severity.FAILS if is_certain else Severity.NOTE
         yield changed.report(severity, Check.TOO_LARGE, (), message)

@@ -32,10 +32,7 @@ def find_shared_claims(state: ClusterState) -> Iterator[RawFinding]:
 
         for link, mode in _list_exclusive_claims(state, workload):
             message = compose(
-                "{} has several pods, but only one node can mount {} (`{}`)",
-                workload,
-                link.target,
-                mode,
+                t"{workload} has several pods, but only one node can mount {link.target} (`{mode}`)"
             )
             claim = state.find(link.target)
             yield workload.report(
@@ -63,7 +60,7 @@ def check_blocked_rollouts(cluster: Transition) -> Iterator[RawFinding]:
 
             outcome = "hangs if its new pod is on another node" if mode == _ONE_NODE else "hangs"
             message = compose(
-                "The rolling update of {} {}: {} is `{}`", workload, outcome, link.target, mode
+                t"The rolling update of {workload} {outcome}: {link.target} is `{mode}`"
             )
             yield workload.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message)
 
@@ -91,7 +88,7 @@ def check_renamed_stateful_sets(cluster: Transition) -> Iterator[RawFinding]:
 
         new = find_successor(cluster, old)
         if new and get_field(old.value, "spec", "volumeClaimTemplates"):
-            message = compose("{} replaces {}, and starts with new, empty claims", new, old)
+            message = compose(t"{new} replaces {old}, and starts with new, empty claims")
             yield new.report(Severity.NOTE, Check.RECREATED, ("metadata", "name"), message)
 
 
@@ -106,10 +103,10 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
     for old in cluster.removed:
         if old.identity.kind == "PersistentVolumeClaim" and not _is_retained(cluster.base, old):
             if cluster.needs_pruning(old):
-                message = compose("{} is deleted with its data {}", old, IF_PRUNED)
+                message = compose(t"{old} is deleted with its data {IF_PRUNED}")
             else:
-                message = compose("Deleting {} deletes its data", old)
-            message += compose(", unless its volume has the policy `Retain`")
+                message = compose(t"Deleting {old} deletes its data")
+            message += compose(t", unless its volume has the policy `Retain`")
             yield old.report(Severity.NOTE, Check.LOST_DATA, (), message)
 
     for old, new, _ in cluster.updates:
@@ -122,7 +119,7 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
             name = volume.get("name")
             if "emptyDir" in volume and name in persistent_names:
                 message = compose(
-                    "The volume `{}` of {} becomes an `emptyDir`, which starts empty", name, new
+                    t"The volume `{name}` of {new} becomes an `emptyDir`, which starts empty"
                 )
                 path = (*new.pod_path, "spec", "volumes")
                 yield new.report(Severity.NOTE, Check.LOST_DATA, path, message)

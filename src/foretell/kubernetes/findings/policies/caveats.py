@@ -114,7 +114,7 @@ class RuleCaveats:
         if self._reads_unknown_value(unchanged_in=None):
             yield "That may be due to an unresolved value"
         if mutation := self.find_skipped_mutation():
-            yield compose("{} may change the object first", mutation.policy)
+            yield compose(t"{mutation.policy} may change the object first")
 
         if request.namespace.name is None and "namespace" in str(self.rule.logic):
             yield "Its namespace is unknown"

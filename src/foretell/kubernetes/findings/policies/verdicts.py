@@ -59,7 +59,7 @@ def list_policy_verdicts(cluster: Transition, run: KyvernoRun) -> Iterator[RawFi
     if run.has_crashed:
         # This blocks, because a manifest that crashes the CLI would otherwise pass.
         message = compose(
-            "the Kyverno CLI failed twice while it checked this change: {}", run.problem
+            t"the Kyverno CLI failed twice while it checked this change: {run.problem}"
         )
         yield RawFinding(Severity.FAILS, Check.NOT_CHECKED, subject=None, field="", message=message)
         return
@@ -98,18 +98,14 @@ class _OutcomeReader:
                     causes.append(request.manifest.identity)
                     may_refuse |= not (rule.verifies_images and self._keeps_images(request))
 
-        parts = [
-            compose(
-                "{} may refuse this change, but {}",
-                join_facts(sorted(policy.identity.key.short for policy in policies)),
-                reason,
-            )
-            for reason, policies in sorted(by_reason.items())
-        ]
+        parts = []
+        for reason, policies in sorted(by_reason.items()):
+            names = join_facts(sorted(policy.identity.key.short for policy in policies))
+            parts.append(compose(t"{names} may refuse this change, but {reason}"))
         if self._cluster.changes and (sources := self._cluster.input.unrendered_policies.sources):
             may_refuse = True
             parts.append(
-                compose("{} may enforce policies that this plan can't see", join_facts(sources))
+                compose(t"{join_facts(sources)} may enforce policies that this plan can't see")
             )
         if parts:
             message = join_facts(parts, len(parts), "; ")
@@ -178,7 +174,7 @@ class _OutcomeReader:
             return None
         successor = "pods" if violation.request.manifest.pod else "version"
         caveat = compose(
-            "The current version violates it too, but the new {} may be rejected", successor
+            t"The current version violates it too, but the new {successor} may be rejected"
         )
         return self._report(violation._replace(caveat=violation.caveat or caveat), Severity.NOTE)
 
@@ -208,22 +204,22 @@ class _OutcomeReader:
         is_tightened = severity is Severity.BREAKS
         # Words that tell these cases apart are facts, so that an override covers only one case.
         if is_tightened:
-            statement = compose("{} {} {}", manifest, "now violates", rule.policy)
+            statement = compose(t"{manifest} {'now violates'} {rule.policy}")
         elif request.operation is AdmissionOperation.DELETE:
-            statement = compose("{} {} violates {}", "deleting", manifest, rule.policy)
+            statement = compose(t"{'deleting'} {manifest} violates {rule.policy}")
         elif request.is_from_controller:
             kind = request.resource.identity.kind
             children = "pods" if kind == "Pod" else f"{kind}s"
-            statement = compose("the {} of {} violate {}", children, manifest, rule.policy)
+            statement = compose(t"the {children} of {manifest} violate {rule.policy}")
         else:
-            statement = compose("{} violates {}", manifest, rule.policy)
+            statement = compose(t"{manifest} violates {rule.policy}")
 
         quote = self._quote(violation)
-        message = compose("{}: {}", statement, quote) if quote else statement
+        message = compose(t"{statement}: {quote}") if quote else statement
         if caveat:
-            message += compose(". {}", caveat)
+            message += compose(t". {caveat}")
         elif is_tightened and request.resource.pod:
-            message += compose(". Running pods stay, but can't be replaced")
+            message += compose(t". Running pods stay, but can't be replaced")
         return manifest.report(
             Severity.NOTE if caveat else severity,
             Check.REFUSED,

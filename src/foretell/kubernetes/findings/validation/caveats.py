@@ -43,7 +43,7 @@ def list_caveats(
     resource = refusal.resource
     problem = refusal.problem
     if mutator := find_mutating_policy(cluster.head, resource, problem):
-        yield compose("{} may add what is missing", mutator)
+        yield compose(t"{mutator} may add what is missing")
     if resource.identity.group_kind in read_crd_scopes(cluster.input.catalog_crds):
         yield "The catalog's schema may describe another version"
     if problem.is_server_side_only:
@@ -57,9 +57,9 @@ def list_caveats(
 
     similar = next((old.resource for old in base_refusals if old.is_like(refusal)), None)
     if similar and similar != candidate.old:
-        yield compose("The current {} has this problem too", similar)
+        yield compose(t"The current {similar} has this problem too")
     if minor := find_accepting_release(refusal, later_releases):
-        yield compose("Kubernetes 1.{} and later may accept it", minor)
+        yield compose(t"Kubernetes 1.{minor} and later may accept it")
     if later_releases and problem.reason in (UNKNOWN_FIELD, "unsupported value"):
         yield "Your cluster is newer, and may accept it"
     if _needs_feature_gate(refusal):
@@ -88,7 +88,7 @@ def list_deletion_caveats(refusal: ObjectRefusal, cluster: Transition) -> Iterat
     denying = [policy for policy in policies if f"'{policy.identity.name}'" in reason]
     for parameter in list_policy_parameters(denying, ClusterState(cluster.removed)):
         if parameter != old:
-            yield compose("Deleting {} may relax the policy", parameter)
+            yield compose(t"Deleting {parameter} may relax the policy")
 
 
 def _list_missing_input(

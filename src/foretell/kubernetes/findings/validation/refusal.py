@@ -59,17 +59,18 @@ class ObjectRefusal(Frozen):
         text = quote_safely(text, secrets, versions)
 
         if self.is_deletion:  # a fact, so that the override of an update doesn't cover this
-            return compose("{} can't be {}: {}", self.resource, "deleted", text)
-        subject = compose("{} can't create pods" if problem.is_in_pod else "{}", self.resource)
+            return compose(t"{self.resource} can't be {'deleted'}: {text}")
+        subject = Text.of(self.resource)
+        if problem.is_in_pod:
+            subject += compose(t" can't create pods")
         if not self.field:
-            return compose("{}: {}", subject, text)
+            return compose(t"{subject}: {text}")
 
-        message = compose("{}: `{}`: {}", subject, self.field, text)
+        message = compose(t"{subject}: `{self.field}`: {text}")
         if self._is_default_of_old_type(versions):
             message += compose(
-                ". That field is a default of the live object. To remove it, add `{}: null`, or "
-                "with server-side apply, patch the live object",
-                self.path[-1],
+                t". That field is a default of the live object. To remove it, add "
+                t"`{self.path[-1]}: null`, or with server-side apply, patch the live object"
             )
         return message
 

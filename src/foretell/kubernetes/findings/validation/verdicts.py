@@ -74,11 +74,11 @@ def list_verdicts(
     if validation.has_crashed:
         # This blocks, because a manifest that crashes the server would otherwise pass.
         message = compose(
-            "kube-apiserver failed twice while it checked this change: {}", validation.problem
+            t"kube-apiserver failed twice while it checked this change: {validation.problem}"
         )
         yield RawFinding(Severity.FAILS, Check.NOT_CHECKED, subject=None, field="", message=message)
     elif validation.problem:
-        message = compose("{}, because {}", NOT_VALIDATED, validation.problem)
+        message = compose(t"{NOT_VALIDATED}, because {validation.problem}")
         yield RawFinding(Severity.NOTE, Check.NOT_CHECKED, subject=None, field="", message=message)
     elif validation.result:
         reader = _ResultReader(cluster, validation.result, validation.baseline)
@@ -90,7 +90,7 @@ def list_verdicts(
         yield report_unchecked(f"FORETELL_CRD_SCHEMAS can't be read: {validation.catalog_problem}")
     for _, new in cluster.list_written():
         if is_encrypted(new):
-            yield replace(report_unchecked(compose("{} is encrypted", new)), subject=new.identity)
+            yield replace(report_unchecked(compose(t"{new} is encrypted")), subject=new.identity)
 
 
 def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozenset[str]:
@@ -178,8 +178,7 @@ class _ResultReader:
         if policies := list(filter(depends_on_user, self.cluster.head.list_kind(POLICY))):
             yield report_unchecked(
                 compose(
-                    "{}: the result depends on the user who applies the change",
-                    join_facts(policies),
+                    t"{join_facts(policies)}: the result depends on the user who applies the change"
                 )
             )
         if self._versions_differ:
@@ -233,7 +232,7 @@ class _ResultReader:
                     findings.append(self._report(refusal, candidate, caveat=next(caveats, None)))
 
         if unlisted_count:
-            note = compose(". The object has {}", format_count(unlisted_count, "more problem"))
+            note = compose(t". The object has {format_count(unlisted_count, 'more problem')}")
             findings[-1] = replace(findings[-1], message=findings[-1].message + note)
         return _Verdict(findings, skip_reason)
 
@@ -274,7 +273,7 @@ class _ResultReader:
         if missing_api is MissingApi.PRERELEASE or is_in_use or self._versions_differ:
             return _Verdict(skip_reason=f"{server} doesn't serve `{api_version}`")
 
-        message = compose("{}: `{}` has no kind `{}`", new, api_version, new.identity.kind)
+        message = compose(t"{new}: `{api_version}` has no kind `{new.identity.kind}`")
         finding = new.report(Severity.FAILS, Check.REFUSED, ("apiVersion",), message)
         return _Verdict([replace(finding, validator=server)])
 
@@ -290,7 +289,7 @@ class _ResultReader:
         """Return a failure, or a note if a `caveat` explains why the refusal is uncertain."""
         message = refusal.describe(self.cluster.secrets, candidate.versions)
         if caveat:
-            message += compose(". {}", caveat)
+            message += compose(t". {caveat}")
         severity = Severity.NOTE if caveat else Severity.FAILS
         check = Check.REFUSED_PODS if refusal.problem.is_in_pod else Check.REFUSED
         finding = refusal.resource.report(severity, check, refusal.path, message)

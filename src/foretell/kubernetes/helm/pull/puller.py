@@ -115,11 +115,11 @@ class _Puller(Frozen):
             return await self._run_once(key, self._resolve_and_download)
         except AccessDenied as error:
             raise AgentRejected(
-                compose("{}: {}", prefix, error).advise("{}", self._advise_credentials())
+                compose(t"{prefix}: {error}").advise(t"{self._advise_credentials()}")
             ) from None
         except (AgentRejected, AgentUnavailable) as error:
             if isinstance(error, AgentRejected) and error.text.has_advice:
-                raise type(error)(compose("{}: {}", prefix, error.text)) from error
+                raise type(error)(compose(t"{prefix}: {error.text}")) from error
             raise type(error)(f"{prefix}: {error}") from error
 
     async def _resolve_and_download(self) -> PulledChart:
@@ -189,8 +189,8 @@ class _Puller(Frozen):
                 index = read_body(await request(url.add_path("index.yaml")))
             except DownloadTooLarge:
                 raise AgentRejected(
-                    compose("its index.yaml is larger than {} MiB", limit // 1024**2).advise(
-                        "Use a repository with a smaller index, or an OCI registry"
+                    compose(t"its index.yaml is larger than {limit // 1024**2} MiB").advise(
+                        t"Use a repository with a smaller index, or an OCI registry"
                     )
                 ) from None
             # It stays in memory for the repository's other charts.
@@ -212,8 +212,8 @@ class _Puller(Frozen):
             return await resolved.download()
         except AccessDenied as error:
             raise AgentRejected(
-                compose("its index points to {}: {}", reference.url, error).advise(
-                    "If that is private, use it as the chart's URL, and log in to its registry"
+                compose(t"its index points to {reference.url}: {error}").advise(
+                    t"If that is private, use it as the chart's URL, and log in to its registry"
                 )
             ) from None
 

@@ -6,6 +6,7 @@ deployment has more values, which may switch it on.
 """
 
 from collections.abc import Iterator, Mapping, Set
+from string.templatelib import Template
 from typing import Any
 
 from foretell.kubernetes.deployers.chart_versions import ClusterRead
@@ -17,10 +18,10 @@ from foretell.prose import Text, compose
 from foretell.reasons import Reason
 from foretell.text.wording import join_names, join_with_and
 
-_QUERIES: Mapping[ClusterRead, tuple[str, str]] = {
-    "lookup": ("calls `lookup`", "Review the template yourself"),
-    "APIs": ("checks the cluster's APIs", "List them in `apiVersions`"),
-    "version": ("checks the Kubernetes version", "Set `kubeVersion`"),
+_QUERIES: Mapping[ClusterRead, tuple[str, Template]] = {
+    "lookup": ("calls `lookup`", t"Review the template yourself"),
+    "APIs": ("checks the cluster's APIs", t"List them in `apiVersions`"),
+    "version": ("checks the Kubernetes version", t"Set `kubeVersion`"),
 }
 """The words for each query, and the advice."""
 
@@ -39,7 +40,7 @@ def diagnose_edits(
             path for path in unseen if read in pair.effects.cluster_reads.get(path, ())
         }:
             query, advice = _QUERIES[read]
-            text = compose("no changed object comes from {}, which {}", _quote(templates), query)
+            text = compose(t"no changed object comes from {_quote(templates)}, which {query}")
             yield Diagnostic.of(Reason.UNSEEN_EDIT, text.advise(advice), subject)
 
     side = dispatch.current or dispatch.side  # a pull request can't list its own chart
@@ -109,19 +110,19 @@ def _describe_missing_values(
         advice = "List the chart in `discovery.apps` on the target branch"
         if set_by_ci:
             advice += f", with {set_by_ci}, which your CI passes with `--set`"
-        return compose("the chart's values are only guessed").advise("{}", advice)
+        return compose(t"the chart's values are only guessed").advise(t"{advice}")
     if not unseen:
         return None
 
-    lacks = compose("{} has no visible effect, and the plan lacks", _quote(unseen))
+    lacks = compose(t"{_quote(unseen)} has no visible effect, and the plan lacks")
     if set_by_ci:
         advice = "On the target branch, add each key to the entry's `placeholders` or `values`"
         if switches:
             advice += f". A placeholder isn't enough for {_quote_all(switches)}"
-        text = compose("{} {}, which your CI passes with `--set`", lacks, set_by_ci)
-        return text.advise("{}", advice)
+        text = compose(t"{lacks} {set_by_ci}, which your CI passes with `--set`")
+        return text.advise(t"{advice}")
     hidden = next(filter(None, _list_hidden_values(pair.head_or_base)), None)
-    return compose("{} the values from {}", lacks, hidden) if hidden else None
+    return compose(t"{lacks} the values from {hidden}") if hidden else None
 
 
 def _list_switches(pair: SourcePair) -> set[str]:

@@ -61,8 +61,8 @@ def _diagnose_new_pointer_readers(pair: SourcePair) -> Iterator[Diagnostic]:
 def _diagnose_toggled_namespaces(pair: SourcePair) -> Iterator[Diagnostic]:
     """Report the objects that gain or lose a namespace, if the scope of their kind is unknown."""
     for _, new in list_toggled_namespaces(pair):
-        detail = compose("{} gains or loses its namespace", new.object_key.short).advise(
-            "Check whether its kind is namespaced, because Flux then requires a namespace"
+        detail = compose(t"{new.object_key.short} gains or loses its namespace").advise(
+            t"Check whether its kind is namespaced, because Flux then requires a namespace"
         )
         yield Diagnostic.of(Reason.CLUSTER_DATA, detail, pair.source.deployed_by)
 

@@ -86,8 +86,8 @@ def _diagnose_chart_values(
     # Only the charts' fingerprints distinguish an integer from a float.
     if changes_templates or base.values != head.values or old.values != new.values:
         detail = compose(
-            "no object changes with a placeholder for {}, but one may with the real value",
-            new_placeholders[0].source,
+            t"no object changes with a placeholder for {new_placeholders[0].source}, but one may "
+            t"with the real value"
         )
         yield Diagnostic.of(Reason.HIDDEN_VALUE, detail, subject)
 
@@ -123,13 +123,13 @@ def _diagnose_suppliers(
 
     for supplier in sorted(changed_suppliers | unverified_suppliers, key=str):
         if supplier in changed_suppliers:
-            claim = "depends on a value from {} that may change with this commit"
+            claim = t"depends on a value from {supplier} that may change with this commit"
         elif diagnostic := _diagnose_unrendered_supplier(subject, supplier, change):
             yield diagnostic
             continue
         else:  # any of the deployer's suppliers may have it
-            claim = "may depend on a value from {} that only the cluster has"
-        detail = compose(f"the rendered output {claim}", supplier)
+            claim = t"may depend on a value from {supplier} that only the cluster has"
+        detail = compose(t"the rendered output " + claim)
         yield Diagnostic.of(Reason.HIDDEN_VALUE, detail, subject)
 
 
@@ -175,7 +175,7 @@ def _diagnose_new_placeholder_uses(head: Render, change: TargetChange) -> Iterat
         placeholders = find_placeholders(new.placeholders, added)
         for supplier in sorted({placeholder.source for placeholder in placeholders}, key=str):
             detail = compose(
-                "the object has a new use of a value from {}, which policy rules can't check",
-                supplier,
+                t"the object has a new use of a value from {supplier}, which policy rules can't "
+                t"check"
             )
             yield Diagnostic.of(Reason.NEW_USE, detail, new.object_key)

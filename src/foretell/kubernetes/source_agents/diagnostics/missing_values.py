@@ -49,7 +49,7 @@ def describe_missing_values(pair: SourcePair) -> dict[str, Diagnostic]:
     if pair.head and pair.head.lacks_objects:  # it's unknown whether its values lack them too
         dropped = [key for key in sorted(old.keys() - new) if old[key].origin is not ValueOrigin.CI]
     if dropped:
-        text = compose("the old version needs a placeholder for {}", join_with_and(dropped))
+        text = compose(t"the old version needs a placeholder for {join_with_and(dropped)}")
         diagnostics |= dict.fromkeys(dropped, Diagnostic.of(Reason.PLACEHOLDER, text, subject))
 
     others = {key: value for key, value in sorted((old | new).items()) if key not in diagnostics}
@@ -62,9 +62,8 @@ def describe_missing_values(pair: SourcePair) -> dict[str, Diagnostic]:
 def describe_borrowed_keys(keys: Sequence[str]) -> Diagnostic:
     """Report that the target branch's entry of a chart or a helmfile borrows placeholders."""
     text = compose(
-        "the target branch's entry borrows this change's placeholder for {}, because the render "
-        "fails without it",
-        join_with_and(keys),
+        t"the target branch's entry borrows this change's placeholder for {join_with_and(keys)}, "
+        t"because the render fails without it"
     )
     return Diagnostic.of(Reason.BORROWED_PLACEHOLDER, text)
 

@@ -90,7 +90,7 @@ def _diagnose_new_problem(
     subject = pair.source.deployed_by
     if problem.schema_path and change.has_declared_field(*problem.schema_path):
         field = ".".join(problem.schema_path[1:])
-        detail = compose("{} is in the cluster's CRD, but isn't a field of {}", field, FLUX.title)
+        detail = compose(t"{field} is in the cluster's CRD, but isn't a field of {FLUX.title}")
         return Diagnostic.of(Reason.UNKNOWN_FIELD, detail, subject)
     if _is_error_of_change(problem, pair, change):
         is_certain = _is_certain_error(problem, pair, assumes_sources=change.assumes_sources)
@@ -215,9 +215,8 @@ def _diagnose_remaining_problems(
                     continue
                 reported_checks.add(problem.flux_check)
                 detail = compose(
-                    "depending on its version, Flux may refuse {}: {}",
-                    subject or "it",
-                    problem.message,
+                    t"depending on its version, Flux may refuse {subject or 'it'}: "
+                    t"{problem.message}"
                 )
                 yield Diagnostic.of(Reason.NOTE, detail, subject, is_preexisting=True)
             case _Remaining.BROKEN_SINCE_DEPLOYED:
@@ -233,7 +232,7 @@ def _diagnose_remaining_problems(
                 is_needed = change.has_mandatory_rules and problem.reason is not Reason.GIT_LFS
                 yield Diagnostic.of(
                     _get_blameless_reason(problem),
-                    compose("{}{}", prefix, problem.message),
+                    compose(t"{prefix}{problem.message}"),
                     subject,
                     is_preexisting=is_untouched and not is_needed,
                 )
@@ -349,7 +348,7 @@ def _diagnose_removed_problems(
     if is_repaired(pair):
         error = next(problem.message for problem in problems if problem.is_undeployable)
         yield Diagnostic.of(
-            Reason.REPAIRED, compose("this change fixes a render error: {}", error), subject
+            Reason.REPAIRED, compose(t"this change fixes a render error: {error}"), subject
         )
         return
 
@@ -365,7 +364,7 @@ def _diagnose_removed_problems(
         elif problem.lacks_objects or not problem.flux_check:  # a Flux check alone hides nothing
             prefix = "the old version fails to render: " if problem.is_error else ""
             yield Diagnostic.of(
-                _get_blameless_reason(problem), compose("{}{}", prefix, problem.message), subject
+                _get_blameless_reason(problem), compose(t"{prefix}{problem.message}"), subject
             )
 
 
@@ -386,4 +385,4 @@ def _describe_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnosti
     subject = pair.source.deployed_by
     cause = f"{problem.missing_input} isn't in git" if problem.missing_input else problem.message
     effect = "renders the chart without them" if problem.omits_values else "uses a placeholder"
-    return Diagnostic.of(Reason.PLACEHOLDER, compose("{}, so the plan {}", cause, effect), subject)
+    return Diagnostic.of(Reason.PLACEHOLDER, compose(t"{cause}, so the plan {effect}"), subject)

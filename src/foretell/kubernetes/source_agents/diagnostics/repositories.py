@@ -42,8 +42,8 @@ def diagnose_assumed_repositories(pair: SourcePair, change: TargetChange) -> Ite
             yield _describe_assumption(name, subject)
         else:
             # With a new `repoURL`, both revisions would render the same files and hide the change.
-            detail = compose("the source repository changes, and `{}` may be this one", name)
-            detail = detail.advise("If it is, add it to `discovery.repoAliases`")
+            detail = compose(t"the source repository changes, and `{name}` may be this one")
+            detail = detail.advise(t"If it is, add it to `discovery.repoAliases`")
             yield Diagnostic.of(Reason.MISSING_SETTING, detail, subject)
 
     # The Flux or Argo CD object itself may have been read from an assumed repository.
@@ -62,8 +62,8 @@ def diagnose_oci_artifacts(pair: SourcePair) -> Iterator[Diagnostic]:
         return
     for entry in spec.sources:
         if isinstance(entry, Directory) and entry.location.archive:
-            detail = compose("Flux reads {} from an OCI artifact", entry.location.path).advise(
-                "If your CI builds it from this repository, the next artifact has this change"
+            detail = compose(t"Flux reads {entry.location.path} from an OCI artifact").advise(
+                t"If your CI builds it from this repository, the next artifact has this change"
             )
             yield Diagnostic.of(Reason.OWN_ARTIFACT, detail, pair.source.deployed_by)
 
@@ -88,8 +88,7 @@ def _find_assumed_names(repositories: Iterable[_Repository], change: TargetChang
 
 def _describe_assumption(name: str, subject: ObjectKey | None) -> Diagnostic:
     detail = compose(
-        "the plan assumes that `{}` is this repository, because paths that are deployed from it "
-        "exist here",
-        name,
-    ).advise("To confirm that, add it to `discovery.repoAliases`")
+        t"the plan assumes that `{name}` is this repository, because paths that are deployed from "
+        t"it exist here"
+    ).advise(t"To confirm that, add it to `discovery.repoAliases`")
     return Diagnostic.of(Reason.ASSUMED_SOURCE, detail, subject, is_preexisting=True)

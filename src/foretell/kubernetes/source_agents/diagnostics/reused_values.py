@@ -28,8 +28,8 @@ def diagnose_reused_values(pair: SourcePair) -> Iterator[Diagnostic]:
         kept = "the values that the change removes"
     else:
         return
-    detail = compose("with `preserveValues`, the release keeps {}", kept).advise(
-        "The diff assumes that it doesn't. To deploy what the diff shows, remove that field"
+    detail = compose(t"with `preserveValues`, the release keeps {kept}").advise(
+        t"The diff assumes that it doesn't. To deploy what the diff shows, remove that field"
     )
     yield Diagnostic.of(Reason.CLUSTER_DATA, detail, pair.source.deployed_by)
 

@@ -214,8 +214,8 @@ def _find_old_spec_problems(state: WalkState, changes: Changes) -> dict[Node, li
         for path in sorted(unread_files):
             if _would_deploy(node.inputs, path):
                 message = compose(
-                    "{} may be deployed with the old spec, before the new spec takes effect", path
-                ).advise("Change that file in a separate pull request")
+                    t"{path} may be deployed with the old spec, before the new spec takes effect"
+                ).advise(t"Change that file in a separate pull request")
                 problems[node].append(RenderProblem(message, Reason.TIMING, lacks_objects=False))
     return problems
 
