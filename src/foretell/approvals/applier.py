@@ -28,13 +28,13 @@ from foretell.terraform.cli_agent.origins import read_origins
 from foretell.terraform.cli_agent.side import PreparedSide, prepare_side, reject_forge_tokens
 from foretell.terraform.cli_agent.state_warnings import diagnose_state
 from foretell.terraform.driver import EXIT_CODE_CHANGES
-from foretell.terraform.execution.apply_inputs import ApplyPermit, ApprovedApply, MergedStack
+from foretell.terraform.execution.apply_inputs import ApplyInputs, ApplyPermit
 from foretell.terraform.execution.approved import ApplyOutcome, apply_approved
 from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.merged import MergedStack, UnapprovedPlan
 from foretell.terraform.execution.operations import RunControl
 from foretell.terraform.execution.progress import LOCK_ERROR
 from foretell.terraform.execution.result import ErrorKind, RunnerStep, RunResult
-from foretell.terraform.execution.review import UnapprovedPlan
 from foretell.terraform.execution.state import NO_STATE
 from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.plan.approval import StateBackend
@@ -117,8 +117,7 @@ class StackApplier(Frozen):
             ambiguity_if_no_state=target.ambiguity_if_no_state,
             changes_encryption=await runner.changes_encryption(context, stack),
         )
-        apply = ApprovedApply(
-            approval=merged,
+        apply = ApplyInputs(
             plan_key=config.plan_key.encode(),
             cli=environment.cli,
             pin=environment.needs.pin,
@@ -133,7 +132,9 @@ class StackApplier(Frozen):
             allows_provisioners=self.allows_provisioners,
         )
         control = self._make_control(target)
-        outcome = await apply_approved(apply, runner.tools.settings, masker, control)
+        outcome = await apply_approved(
+            merged, apply, runner.tools.settings, masker, control=control
+        )
         return outcome, masker.rules
 
     def _make_control(self, target: MergedTarget) -> RunControl:

@@ -25,7 +25,8 @@ from foretell.system.toolchain import Toolchain
 from foretell.system.tree import find_work_tree, make_private_directory
 from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
 from foretell.terraform.driver import ERRORED_STATE
-from foretell.terraform.execution.apply_inputs import ApprovedApply, DirectoryHash, StackHash
+from foretell.terraform.execution.apply_inputs import ApplyInputs
+from foretell.terraform.execution.by_hash import DirectoryHash, HashApproval, StackHash
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES, can_isolate
@@ -52,8 +53,8 @@ def make_masker(request: HashApplyRequest, rules: MaskingRules) -> Masker:
 @asynccontextmanager
 async def prepare_apply(
     request: HashApplyRequest, settings: Settings, log: Callable[[str], None]
-) -> AsyncIterator[ApprovedApply]:
-    """Yield the input for `apply_approved`. Its rules can only be evaluated inside the block.
+) -> AsyncIterator[tuple[HashApproval, ApplyInputs]]:
+    """Yield the arguments of `apply_approved`. The rules can only be evaluated inside the block.
 
     Raises ForetellError if the stack, the inventory or Terraform can't be used.
     """
@@ -76,7 +77,9 @@ async def prepare_apply(
     async with open_source(request, settings, log, needs_clean_copy=needs_clean_copy) as source:
         source.rules.reject_ambiguous(source.stack, backend)
         source = source.add_inventory_inputs(backend)
-        yield await _build_apply(request, source, environment, settings)
+        hashed = request.plan_hash, request.make_run_options().backend_config, settings.cache_dir
+        approval = StackHash(*hashed, source.stack) if source.stack else DirectoryHash(*hashed)
+        yield approval, await _build_apply(request, source, environment, settings)
 
 
 async def _build_apply(
@@ -84,7 +87,7 @@ async def _build_apply(
     source: ApplySource,
     environment: Mapping[str, str],
     settings: Settings,
-) -> ApprovedApply:
+) -> ApplyInputs:
     unit = source.stack.unit if source.stack else None
     top = _find_top(request.directory)
     stack = source.stack or Stack(top, join(str(request.directory.relative_to(top))), (), {})
@@ -102,12 +105,7 @@ async def _build_apply(
         await require_autoincludes(unit, terragrunt)
         unit_tools = UnitTools(terragrunt, cli.path, top, is_confined=await can_isolate())
 
-    backend_config = request.make_run_options().backend_config
-    approval: DirectoryHash | StackHash = DirectoryHash(request.plan_hash, backend_config)
-    if source.stack:
-        approval = StackHash(request.plan_hash, source.stack, backend_config)
-    return ApprovedApply(
-        approval=approval,
+    return ApplyInputs(
         plan_key=request.plan_key,
         cli=cli,
         pin=needs.pin,

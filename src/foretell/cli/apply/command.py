@@ -213,10 +213,10 @@ def _check_hash(expect_plan: str) -> None:
 async def _apply_by_hash(
     request: HashApplyRequest, settings: Settings, masker: Masker, stop_timeout: timedelta
 ) -> ApplyOutcome:
-    async with prepare_apply(request, settings, log) as approved:
+    async with prepare_apply(request, settings, log) as (approval, apply):
         control = RunControl(log, stop_timeout, make_stop_event(on_hangup=True))
         agent_settings = make_agent_settings(settings, trusted=True)
-        return await apply_approved(approved, agent_settings, masker, control)
+        return await apply_approved(approval, apply, agent_settings, masker, control=control)
 
 
 def _print_outcome(outcome: ApplyOutcome, rules: MaskingRules) -> None:

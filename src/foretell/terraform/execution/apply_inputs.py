@@ -1,12 +1,4 @@
-"""The inputs of `foretell apply`: the stack, how to run Terraform, and what was approved.
-
-There are three ways to approve an apply, each with a type:
-
-- `StackHash`: the user passes the hash of a reviewed plan, and Terraform runs in a clean copy.
-- `DirectoryHash`: likewise, but Terraform runs in the user's own directory.
-- `MergedStack`: people approve a plan on a pull request, and it's applied after the merge.
-  `approvals/` verifies who approved.
-"""
+"""The inputs of `foretell apply`: how to run Terraform, and the permit of a merged stack."""
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,7 +12,6 @@ from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.parts import CurrentPlan, UnknownValues
 from foretell.terraform.plan.remainder import ChangePattern
-from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.copy import UnitTools
 from foretell.terraform.versions.pins import VersionPin
 
@@ -61,51 +52,7 @@ class ApplyPermit:
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class DirectoryHash:
-    """A hash of only a plan's changes, for a directory that has no clean copy.
-
-    Attributes:
-        backend_config: The values of `init -backend-config`: files, or `key=value`.
-    """
-
-    plan_hash: str
-    backend_config: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True, repr=False)
-class StackHash:
-    """An approval, which also covers the stack's files and backend, or a hash of only the changes.
-
-    Attributes:
-        backend_config: As in `DirectoryHash`.
-    """
-
-    plan_hash: str
-    stack: Stack
-    backend_config: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True, repr=False)
-class MergedStack:
-    """A stack of a merged pull request: what may be applied, and where the state is.
-
-    Attributes:
-        workspace: The workspace to select, or None to skip `workspace select`.
-        ambiguity_if_no_state: "" unless Foretell only guessed that this is a deployed stack. A
-            guessed stack is applied only if it has a state, and is otherwise refused with this
-            message.
-        changes_encryption: Whether the merge changes the settings of OpenTofu's state encryption.
-    """
-
-    permit: ApplyPermit
-    stack: Stack
-    workspace: str | None
-    ambiguity_if_no_state: str = ""
-    changes_encryption: bool = False
-
-
-@dataclass(frozen=True, slots=True, repr=False)
-class ApprovedApply:
+class ApplyInputs:
     """One apply of a root module.
 
     Attributes:
@@ -117,7 +64,6 @@ class ApprovedApply:
         private_files: Files to hide from Terraform.
     """
 
-    approval: DirectoryHash | StackHash | MergedStack
     plan_key: bytes
     cli: TerraformCli
     pin: VersionPin | None

@@ -7,23 +7,19 @@ Planning already runs the repository's code, so the order of the steps matters:
 1. If the digests of the approved files are in the cache, compare them. Changed code isn't planned.
 2. Copy the stack (the root module and the files that it reads) to a new directory. Terraform runs
    there, so it doesn't get files of the repository that the approval doesn't cover. If a script
-   opens one of those, the apply fails; see `watched_review.py`.
+   opens one of those, the apply fails; see `directory.py`.
 3. Choose the confinement, before any code runs that could plant links. It hides the plan key, with
    which that code could compute a matching hash. See `terraform/isolation.py`.
-4. Run `init` and `plan`, let `review.py` check the plan, and only then run `apply`. See
-   `operations.py`.
+4. Run `init` and `plan`, review the plan, announce the apply, and only then run it.
 
 Step 1 is only an early refusal: the approval that step 4 checks covers the files too (ADR 14).
+Each `Approval` does its own part of these steps: see `review.py`.
 """
 
-import os
-import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
-from typing import Final
 
 from msgspec import structs
 
@@ -31,65 +27,35 @@ from foretell.errors import AgentError, AgentRejected
 from foretell.frozen import replace
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.cache_errors import explain_write_errors
-from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.scratch import make_staging_dir, make_tool_tmp_dir
 from foretell.system.net.allowed_servers import Network
-from foretell.system.tree import find_work_tree
-from foretell.terraform.driver import RootModule, Terraform
-from foretell.terraform.execution import state
-from foretell.terraform.execution.apply_inputs import (
-    ApprovedApply,
-    DirectoryHash,
-    MergedStack,
-    StackHash,
-)
+from foretell.terraform.driver import Terraform
+from foretell.terraform.execution.apply_inputs import ApplyInputs
+from foretell.terraform.execution.by_hash import HashMismatch
+from foretell.terraform.execution.directory import ApplyDirectory, ApplyScratch
 from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.merged import ApprovalMissing, UnapprovedPlan
 from foretell.terraform.execution.operations import (
     Operation,
-    PlanReview,
-    RequireReview,
     RunControl,
     RunFailed,
     Runner,
     RunOptions,
-    RunRequest,
+    reject_provider_actions,
 )
 from foretell.terraform.execution.result import ErrorKind, RunError, RunResult, make_result
-from foretell.terraform.execution.review import (
-    ApprovalMissing,
-    HashMismatch,
-    ReviewedRun,
-    UnapprovedPlan,
-    list_changed_files,
-    start_review,
-)
-from foretell.terraform.execution.state import (
-    WORKSPACES_DIR,
-    keep_errored_state,
-)
-from foretell.terraform.execution.watched_review import WatchedReview, add_opened_stand_ins
-from foretell.terraform.graph.hcp import HCP_BACKENDS
+from foretell.terraform.execution.review import Approval, ReviewedRun
+from foretell.terraform.execution.state import keep_errored_state
 from foretell.terraform.initialization import Initializer
-from foretell.terraform.installation import find_workspace, get_data_dir, read_installation
-from foretell.terraform.isolation import (
-    NOT_ISOLATED,
-    allow_writing,
-    can_isolate,
-    confine_plan,
-    list_git_directories,
-)
-from foretell.terraform.missing_content import require_content
-from foretell.terraform.origin_search import read_standalone_origins
+from foretell.terraform.installation import get_data_dir, read_installation
+from foretell.terraform.isolation import NOT_ISOLATED, can_isolate
 from foretell.terraform.plan.approval import StackSetup
+from foretell.terraform.plan.hash import EMPTY_HASH
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import ChangePattern, make_patterns
-from foretell.terraform.stand_ins.watch import NOT_WATCHED, StandInWatcher
+from foretell.terraform.stand_ins.watch import NOT_WATCHED
 from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy
 from foretell.terraform.versions.choice import describe_override
-from foretell.terraform.working_directory import set_up_directory
-
-_TOOL_VARIABLE: Final = re.compile(r"HOME|T[FG]_\w+|AZURE_CONFIG_DIR|CLOUDSDK_CONFIG")
-"""Of all the variables of a job, these name the directories that Terraform may have to write to."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -101,8 +67,7 @@ class ApplyOutcome:
         plan: The plan that didn't match the hash. It isn't masked.
         unapproved: The plan of a merged stack, if it was refused for lack of an approval.
         completed: The completed changes, masked, such as `aws_instance.web (creation)`.
-        remaining: After a failed apply of a merged stack, the changes that are known not to have
-            completed.
+        remaining: After a failed apply, the approved changes that are known not to have completed.
     """
 
     result: RunResult
@@ -113,32 +78,20 @@ class ApplyOutcome:
     remaining: tuple[ChangePattern, ...] = ()
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class _Setup:
-    """Where and how Terraform runs. `work` is a private directory, for the plan file."""
-
-    work: Path
-    root: RootModule
-    backend_config: tuple[str, ...]
-    unit: UnitCopy | None = None
-    stand_ins: StandInWatcher | None = None
-
-
 async def apply_approved(
-    apply: ApprovedApply, settings: AgentSettings, masker: Masker, control: RunControl
+    approval: Approval,
+    apply: ApplyInputs,
+    settings: AgentSettings,
+    masker: Masker,
+    *,
+    control: RunControl,
 ) -> ApplyOutcome:
-    """Plan, check the plan, and apply it. A refusal doesn't reveal the new plan's hash.
+    """Plan, review the plan, and apply it. A refusal doesn't reveal the new plan's hash.
 
     Raises:
         AgentRejected: The clean copy would lack content that the stack reads.
     """
-    approval = apply.approval
-    if not isinstance(approval, DirectoryHash):
-        require_content(approval.stack)
-    if isinstance(approval, StackHash):  # the masker of a merged stack also has its base's origins
-        checkout = find_work_tree(apply.directory)
-        masker.add_origins(await read_standalone_origins(approval.stack, checkout))
-    if changed_files := list_changed_files(apply, settings.cache_dir):
+    if changed_files := await approval.check_files(apply, masker):
         # Don't even plan: that would run the changed code with the credentials of an apply.
         error = RunError(ErrorKind.PLAN_CHANGED, None, "the stack's files changed")
         return ApplyOutcome(make_result(Operation.APPLY, error), changed_files)
@@ -148,124 +101,78 @@ async def apply_approved(
         control.log(f"warning: {override}" if override else pin.describe())
 
     with ExitStack() as cleanup:
-        cleanup.enter_context(explain_write_errors(settings.cache_dir))
-        staging = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform/applies"))
-        tmp = cleanup.enter_context(make_tool_tmp_dir())
-        is_confined = await can_isolate()
-        if not is_confined:
-            control.log(f"warning: {NOT_ISOLATED}")
+        scratch = await _make_scratch(cleanup, settings, control)
+        directory = await approval.prepare_directory(apply, scratch)
+        # Cleanups run in reverse order, so this one runs before the directory is deleted.
+        cleanup.callback(keep_errored_state, directory.root.directory, apply.directory)
+        stand_ins = cleanup.enter_context(directory.stand_ins or nullcontext())
 
-        confine = partial(_confine, apply, settings, tmp) if is_confined else lambda _: None
-        if isinstance(approval, DirectoryHash):
-            setup = _set_up_in_place(apply, approval, staging, tmp, confine=confine)
-        else:
-            setup = await _set_up_copy(apply, approval, staging, tmp, confine=confine)
-        # Cleanups run in reverse order, so this one runs before `staging` is deleted.
-        cleanup.callback(keep_errored_state, setup.root.directory, apply.directory)
-        stand_ins = cleanup.enter_context(setup.stand_ins or nullcontext())
-
-        top = Path("/") if isinstance(approval, DirectoryHash) else setup.work
-        initializer = Initializer(top, setup.unit, Network.from_settings(settings))
-
-        async def review(terraform: Terraform) -> PlanReview:
-            # Read this first, because `init` selects the workspace that a `cloud` block names.
-            workspace = _find_workspace(apply, terraform)
-            try:
-                async with stand_ins.add_around_init() if stand_ins else nullcontext():
-                    terraform = await initializer.init(
-                        terraform, setup.backend_config, workspace=workspace
-                    )
-            except AgentError as error:
-                raise RunFailed(ErrorKind.BLOCKED, masker.mask_errors(error.message)) from error
-            installation = await _finish_setup(
-                apply, initializer, masker, terraform, workspace=workspace
-            )
-            run = ReviewedRun(apply, installation, terraform, masker)
-            started = start_review(run, control.log, settings.cache_dir)
-            return WatchedReview(started, stand_ins) if stand_ins else started
-
-        options = _make_options(apply, setup.backend_config)
-        request = RunRequest(Operation.APPLY, RequireReview(review), options)
+        options = _make_options(apply, directory.backend_config)
         runner = Runner(
-            request, setup.root, masker, control, plan_key=apply.plan_key, plan_directory=setup.work
+            Operation.APPLY,
+            options,
+            directory.root,
+            masker,
+            control=control,
+            plan_directory=directory.work,
         )
-        result = await runner.execute()
-        if setup.unit:
-            result = _correct_unit_result(result, setup.unit, masker)
-        if stand_ins:
-            result = add_opened_stand_ins(result, stand_ins)
-            if stand_ins.is_unwatched:
-                control.log(f"warning: {NOT_WATCHED}")
-        return _make_outcome(apply, runner, result)
+        approved_plan = None
+        async with runner.recording() as terraform:
+            workspace = approval.find_workspace(terraform)
+            network = Network.from_settings(settings)
+            terraform, installation = await _init(
+                terraform, directory, workspace, masker, network=network
+            )
+            run = ReviewedRun(apply, installation, terraform, masker, control.log)
+            await approval.prepare_state(run)
+
+            terraform = run.make_planning_driver()
+            await terraform.validate()
+            # Ignore the exit code: in a pipeline, a wrapper script may exit with 0 despite changes.
+            await runner.plan(terraform)
+            plan = await runner.show_plan(terraform)
+            if problem := directory.find_opened_stand_in():
+                raise RunFailed(ErrorKind.BLOCKED, f"{problem}. Nothing was applied")
+            plan = await approval.complete(run, plan, runner.plan_file)
+            # Don't log the hash, which would approve a plan that nobody has reviewed.
+            plan_hash = runner.record_plan(plan, apply.plan_key, logs_hash=False)
+
+            receipt = await approval.review(run, plan, runner.plan_file)
+            if receipt:
+                await receipt.announce()
+
+            terraform = run.make_applying_driver()
+            if stand_ins:
+                await stand_ins.lock()
+            approved_plan = plan
+            reject_provider_actions(plan)
+            if receipt or plan_hash != EMPTY_HASH:
+                await _apply(runner, terraform, plan, control)
+            else:
+                runner.skip_apply()
+
+        result = runner.result
+        if directory.unit:
+            result = _correct_unit_result(result, directory.unit, masker)
+        result = directory.add_opened_stand_ins(result)
+        if stand_ins and stand_ins.is_unwatched:
+            control.log(f"warning: {NOT_WATCHED}")
+        return _make_outcome(runner, result, approved_plan, apply.plan_key)
 
 
-async def _set_up_copy(
-    apply: ApprovedApply,
-    approval: StackHash | MergedStack,
-    staging: Path,
-    tmp: Path,
-    *,
-    confine: Callable[[Path], Confinement | None],
-) -> _Setup:
-    """Set up the same working directory as for a plan."""
-    copy = set_up_directory(staging, tmp, approval.stack, apply.unit_tools)
-    if copy.own_sources:
-        await copy.copy_history(find_work_tree(apply.directory))
-
-    # Local states aren't copied, but `init` checks that the workspace's directory exists.
-    workspace_dir = Path(WORKSPACES_DIR, apply.environment.get("TF_WORKSPACE", ""))
-    if (apply.directory / workspace_dir).is_dir():
-        (copy.module / workspace_dir).mkdir(parents=True, exist_ok=True)
-
-    if isinstance(approval, MergedStack):
-        backend_config = copy.write_backend_config(approval.stack.backend_config)
-    else:
-        backend_config = approval.backend_config
-    root = copy.make_root_module(apply.cli.path, apply.environment, confine(copy.root))
-    return _Setup(copy.root, root, backend_config, copy.unit, StandInWatcher(approval.stack, copy))
+async def _make_scratch(
+    cleanup: ExitStack, settings: AgentSettings, control: RunControl
+) -> ApplyScratch:
+    cleanup.enter_context(explain_write_errors(settings.cache_dir))
+    staging = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform/applies"))
+    tmp = cleanup.enter_context(make_tool_tmp_dir())
+    is_confined = await can_isolate()
+    if not is_confined:
+        control.log(f"warning: {NOT_ISOLATED}")
+    return ApplyScratch(staging, tmp, tuple(settings.private_paths), is_confined)
 
 
-def _set_up_in_place(
-    apply: ApprovedApply,
-    approval: DirectoryHash,
-    staging: Path,
-    tmp: Path,
-    *,
-    confine: Callable[[Path], Confinement | None],
-) -> _Setup:
-    """Let Terraform run in the work tree, and write there."""
-    work = staging.resolve() / "work"
-    work.mkdir()
-    if confinement := confine(work):
-        data_dir = get_data_dir(apply.directory, apply.environment)
-        data_dir.mkdir(parents=True, exist_ok=True)
-        confinement = allow_writing(confinement, [apply.directory, data_dir.resolve()])
-
-    environment = {"HOME": str(tmp), **apply.environment, "TMPDIR": str(tmp)}
-    root = RootModule((str(apply.cli.path),), apply.directory, environment, confinement)
-    return _Setup(work, root, approval.backend_config)
-
-
-def _confine(apply: ApprovedApply, settings: AgentSettings, tmp: Path, work: Path) -> Confinement:
-    """Return the confinement for the steps before the approval is checked."""
-    private = *settings.private_paths, *apply.private_files, *list_git_directories(apply.directory)
-    needed = [apply.cli.path]
-    if apply.unit_tools:
-        needed.append(apply.unit_tools.terragrunt.path)
-
-    # Each directory that these variables name becomes writable. A merged stack has only the
-    # variables that are configured for it. An apply by hash inherits those of the whole CI job,
-    # such as GITHUB_WORKSPACE, so only those of known tools may name a directory.
-    is_merged = isinstance(apply.approval, MergedStack)
-    environment = {
-        name: value
-        for name, value in apply.environment.items()
-        if is_merged or _TOOL_VARIABLE.fullmatch(name) or not os.path.isdir(value)
-    }
-    return confine_plan(work, tmp, environment, private=private, needed=needed)
-
-
-def _make_options(apply: ApprovedApply, backend_config: tuple[str, ...]) -> RunOptions:
+def _make_options(apply: ApplyInputs, backend_config: tuple[str, ...]) -> RunOptions:
     variables = apply.variable_options
     return RunOptions(
         apply.lock_timeout,
@@ -277,65 +184,59 @@ def _make_options(apply: ApprovedApply, backend_config: tuple[str, ...]) -> RunO
     )
 
 
-async def _finish_setup(
-    apply: ApprovedApply,
-    initializer: Initializer,
-    masker: Masker,
+async def _init(
     terraform: Terraform,
-    *,
+    directory: ApplyDirectory,
     workspace: str | None,
-) -> StackSetup:
-    """Select the state, add a unit's secrets to `masker`, and return the installation.
+    masker: Masker,
+    *,
+    network: Network,
+) -> tuple[Terraform, StackSetup]:
+    """Run `init`, and add a unit's secrets to `masker`. Return the driver and the installation.
 
-    This runs between `init` and `plan`. The *installation* is the backend, providers and modules
-    that `init` has set up. It must be read before `plan`, whose code can change those files.
+    The *installation* is the backend, providers and modules that `init` has set up. It must be
+    read before `plan`, whose code can change those files.
     """
-    installation = _read_installation(apply, terraform, workspace)
+    initializer = Initializer(directory.top, directory.unit, network)
+    stand_ins = directory.stand_ins
+    try:
+        async with stand_ins.add_around_init() if stand_ins else nullcontext():
+            terraform = await initializer.init(
+                terraform, directory.backend_config, workspace=workspace
+            )
+    except AgentError as error:
+        raise RunFailed(ErrorKind.BLOCKED, masker.mask_errors(error.message)) from error
+
+    # In a confined copy, all modules have to be inside. Otherwise they may be anywhere.
+    top = directory.top if terraform.limits.confinement else Path("/")
+    data_dir = get_data_dir(terraform.directory, terraform.environment)
+    try:
+        installation = read_installation(terraform.directory, data_dir, workspace, top)
+    except AgentRejected as error:
+        raise RunFailed(ErrorKind.BLOCKED, error.message) from error
+
     located = initializer.locate(installation.backend, terraform)
     installation = replace(installation, backend=located)
-    if unit := initializer.unit:
+    if unit := directory.unit:
         installation = await _evaluate_unit(unit, installation, terraform)
         _add_unit_secrets(unit, masker)
         if not installation.backend.type:
             message = "the unit has no backend, so its state would be lost: add `remote_state`"
             raise RunFailed(ErrorKind.BLOCKED, message)
-
-    backend = installation.backend
-    approval = apply.approval
-    if isinstance(approval, MergedStack):
-        if backend.relative_state_path:
-            message = (
-                "the state is a file in the checkout, which this job would lose: add a backend"
-            )
-            raise RunFailed(ErrorKind.BLOCKED, message)
-        if backend.type not in HCP_BACKENDS:  # for those, `init` has selected the workspace
-            state_directory = state.find_state_directory(backend, apply.directory)
-            await _select_workspace(approval, terraform, state_directory)
-    elif isinstance(approval, StackHash) and backend.relative_state_path:
-        await state.use_state_of_work_tree(terraform, backend, apply.directory)
-    return installation
+    return terraform, installation
 
 
-def _find_workspace(apply: ApprovedApply, terraform: Terraform) -> str | None:
-    if isinstance(apply.approval, MergedStack):
-        return apply.approval.workspace
-    data_dir = get_data_dir(terraform.directory, terraform.environment)
-    return find_workspace(data_dir, terraform.environment)
-
-
-def _read_installation(
-    apply: ApprovedApply, terraform: Terraform, workspace: str | None
-) -> StackSetup:
-    data_dir = get_data_dir(terraform.directory, terraform.environment)
-
-    # In a confined copy, all modules have to be inside. Otherwise they may be anywhere.
-    confinement = terraform.limits.confinement
-    is_copy = not isinstance(apply.approval, DirectoryHash)
-    top = confinement.work if confinement and is_copy else None
+async def _apply(
+    runner: Runner, terraform: Terraform, plan: ParsedPlan, control: RunControl
+) -> None:
+    """Apply the plan file. If that fails without reporting progress, read it from the state."""
+    control.log("Applying approved plan")
     try:
-        return read_installation(terraform.directory, data_dir, workspace, top or Path("/"))
-    except AgentRejected as error:
-        raise RunFailed(ErrorKind.BLOCKED, error.message) from error
+        await runner.apply_plan_file(terraform)
+    except RunFailed:
+        if not runner.progress.has_started:
+            runner.progress.compare_states(plan, await terraform.try_to_show_state())
+        raise
 
 
 async def _evaluate_unit(
@@ -349,17 +250,6 @@ async def _evaluate_unit(
     except AgentRejected as error:
         step = EXCLUDED if error.reason == EXCLUDED else None
         raise RunFailed(ErrorKind.BLOCKED, error.message, step) from error
-
-
-async def _select_workspace(
-    merged: MergedStack, terraform: Terraform, state_directory: Path | None
-) -> None:
-    if not merged.workspace:
-        return
-    if refusal := merged.ambiguity_if_no_state:  # Never create the workspace of a guess.
-        await state.select_existing_workspace(terraform, merged.workspace, refusal)
-    else:
-        await state.select_or_create_workspace(terraform, merged.workspace, state_directory)
 
 
 def _add_unit_secrets(unit: UnitCopy, masker: Masker) -> None:
@@ -381,28 +271,19 @@ def _correct_unit_result(result: RunResult, unit: UnitCopy, masker: Masker) -> R
     return result
 
 
-def _make_outcome(apply: ApprovedApply, runner: Runner, result: RunResult) -> ApplyOutcome:
+def _make_outcome(
+    runner: Runner, result: RunResult, approved: ParsedPlan | None, key: bytes
+) -> ApplyOutcome:
     outcome = ApplyOutcome(result, completed=runner.completed)
     match runner.failure:
         case HashMismatch(plan=plan, differences=differences):
             return replace(outcome, plan=plan, differences=differences)
         case ApprovalMissing(unapproved=unapproved):
             return replace(outcome, unapproved=unapproved)
-        case _ if isinstance(apply.approval, MergedStack):
-            return replace(outcome, remaining=_list_remaining(runner, result, apply.plan_key))
-        case _:
-            return outcome
 
-
-def _list_remaining(runner: Runner, result: RunResult, key: bytes) -> tuple[ChangePattern, ...]:
-    """Return the approved changes that a failed apply didn't complete.
-
-    If that is unknown, return none, so that each remaining change needs a new approval.
-    """
-    plan = runner.approved_plan
-    if plan is None or result.error is None:
-        return ()
-    completed = runner.progress.list_completed(plan, result.error.tail)
-    if completed is None:
-        return ()
-    return make_patterns(plan, key, completed)
+    if approved is None or result.error is None:
+        return outcome
+    completed = runner.progress.list_completed(approved, result.error.tail)
+    if completed is None:  # unknown, so each remaining change needs a new approval
+        return outcome
+    return replace(outcome, remaining=make_patterns(approved, key, completed))

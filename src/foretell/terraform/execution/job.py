@@ -2,7 +2,7 @@
 
 The Job's image has Terraform, a module, and optionally its providers. The operator mounts a root
 module that calls this module, and a file with the input variables. These are copied to a writable
-directory, in which `operations.Runner` runs Terraform and checks the approval.
+directory, in which `operations.py` runs Terraform and checks the approval.
 
 Two things must be set up before Terraform starts. The masker needs the secret inputs, because the
 first command can already fail and quote one. And the environment must lose the variables that
@@ -30,6 +30,7 @@ from foretell.terraform.execution.operations import (
     RunFailed,
     Runner,
     RunRequest,
+    run_operation,
 )
 from foretell.terraform.execution.result import ErrorKind, Image, RunResult, make_result
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
@@ -73,18 +74,16 @@ async def run_job(
 ) -> RunResult:
     """Run the operation and return its result, even if it fails."""
     try:
-        runner = _make_runner(request, pod, environment, control)
+        result = await _prepare_and_run(request, pod, environment, control)
     except RunFailed as failure:
         result = make_result(request.operation, failure.error)
-    else:
-        result = await runner.execute()
     return structs.replace(result, image=Image(pod.image, pod.providers.is_dir()))
 
 
-def _make_runner(
+async def _prepare_and_run(
     request: RunRequest, pod: Pod, parent_env: Mapping[str, str], control: RunControl
-) -> Runner:
-    """Check the module, and set up the working directory, environment and masking for a run."""
+) -> RunResult:
+    """Check the module, set up the working directory, environment and masking, and run."""
     _check_module(pod.module)
     command = _find_runtime(pod.command[0]), *pod.command[1:]
     root = pod.workdir / "root"
@@ -103,7 +102,15 @@ def _make_runner(
         options = replace(request.options, plan_options=(f"-var-file={_TFVARS_FILE}",))
         request = replace(request, options=options)
     module = RootModule(command, root, environment, confinement=None)
-    return Runner(request, module, masker, control, plan_key=plan_key, plan_directory=pod.workdir)
+    runner = Runner(
+        request.operation,
+        request.options,
+        module,
+        masker,
+        control=control,
+        plan_directory=pod.workdir,
+    )
+    return await run_operation(runner, request, plan_key)
 
 
 def _check_module(module: Path) -> None:
