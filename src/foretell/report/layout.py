@@ -12,12 +12,15 @@ A commit's report has these parts:
 `sections/` writes the parts. Each statement holds for each object and destination that it names,
 and each changed object is named (ADR 4). A deleted one has an alert, but no row and no diff.
 
+A part may count its destinations, as in "12 clusters". Each part is written with the counts of the
+earlier ones, so that different sets get different labels, and the last fold lists them all.
+
 The RFCs' comment and checks, the drift issue and `foretell diff` have a table instead of sentences.
 They take the parts under "Reports with a table".
 """
 
 from collections.abc import Iterable, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 
 from foretell.model.plan import TargetId
 from foretell.model.results.change import ResourceChange
@@ -30,7 +33,7 @@ from foretell.report.changes.change_groups import (
     group_by_changes,
     list_shared_changes,
 )
-from foretell.report.changes.destinations import Destinations, Scopes, is_guessed
+from foretell.report.changes.destinations import Destinations, Scopes, Written, is_guessed
 from foretell.report.changes.followers import Edits, separate_followers
 from foretell.report.changes.sentences import wrap_names
 from foretell.report.changes.updates import find_new_versions
@@ -119,11 +122,14 @@ class ReportLayout:
     def _shared_changes(self) -> list[SharedChange]:
         return list_shared_changes(self._edit_groups)
 
-    @cached_property
+    @property
     def headline(self) -> Headline:
-        return write_headline(
-            self.report, self._edit_groups, self._located_alerts, self.destinations
-        )
+        return self._headline.value
+
+    @cached_property
+    def _headline(self) -> Written[Headline]:
+        alerts, destinations = self._located_alerts
+        return destinations.write(partial(write_headline, self.report, self._edit_groups, alerts))
 
     @cached_property
     def _everywhere(self) -> Scopes:
@@ -135,36 +141,35 @@ class ReportLayout:
     def _implied_scopes(self) -> Scopes | None:
         """The destinations that no statement repeats, because the headline names all of them."""
         targets = [row.targets for row in self.changes]
-        targets += (line.targets for line in self._located_alerts if line.targets)
+        targets += (line.targets for line in self._located_alerts.value if line.targets)
         scopes = set(map(self.destinations.list_scopes, targets))
         is_uniform = scopes | {self._everywhere} == {self.headline.scopes}
         has_one_stack = len({stack for stack, _ in self._everywhere}) <= 1
         return self._everywhere if is_uniform and has_one_stack else None
 
-    def _locate(self, targets: Sequence[TargetRollup]) -> str:
-        return self.destinations.locate_unless(targets, self._implied_scopes)
-
     # Alerts
 
     @cached_property
-    def _located_alerts(self) -> list[FindingLine]:
-        lines = list_alerts(self.targets, self.destinations, self.report.files)
-        lines += list_unfinished_lines(self.targets, self.destinations)
-        lines += list_state_lines(self.targets, self.destinations)
+    def _located_alerts(self) -> Written[list[FindingLine]]:
+        return self.destinations.write(self._write_alerts)
+
+    def _write_alerts(self, destinations: Destinations) -> list[FindingLine]:
+        lines = list_alerts(self.targets, destinations, self.report.files)
+        lines += list_unfinished_lines(self.targets, destinations)
+        lines += list_state_lines(self.targets, destinations)
         lines = sort_lines([*lines, *self.notices])
         return list(name_omitted_inputs(lines, self._omitted_inputs))
 
     @cached_property
     def alerts(self) -> list[FindingLine]:
         """The findings, denials, errors, deletions, diagnostics and notes, most urgent first."""
+        lines, destinations = self._located_alerts
         if self._implied_scopes is None:
-            return self._located_alerts
+            return lines
         # A place such as " in web on prod" says more than the headline, and stays.
         return [
-            line._replace(place="")
-            if line.place == self.destinations.locate(line.targets)
-            else line
-            for line in self._located_alerts
+            line._replace(place="") if line.place == destinations.locate(line.targets) else line
+            for line in lines
         ]
 
     @property
@@ -175,10 +180,14 @@ class ReportLayout:
 
     # Changes
 
-    @cached_property
+    @property
     def changes(self) -> list[ChangeAndDestination]:
         """A row for each distinct change that no alert reports, the most dangerous first."""
-        return list_distinct_changes(self._edit_groups, self.destinations)
+        return self._changes.value
+
+    @cached_property
+    def _changes(self) -> Written[list[ChangeAndDestination]]:
+        return self._headline.destinations.write(partial(list_distinct_changes, self._edit_groups))
 
     @cached_property
     def has_table(self) -> bool:
@@ -186,38 +195,52 @@ class ReportLayout:
         list_scopes = self.destinations.list_scopes
         return any(list_scopes(row.targets) != self._everywhere for row in self.changes)
 
-    def state_change(self, row: ChangeAndDestination) -> str:
-        """Return a row of `changes` as a sentence, for a report without the table."""
-        return f"{row.sentence}{self._locate(row.targets)}."
+    @property
+    def change_sentences(self) -> list[str]:
+        """The rows of `changes` as sentences, unless the report has the table."""
+        return self._change_sentences.value
 
     @cached_property
-    def relabeled(self) -> FoldedList:
-        """The objects in which only version labels change."""
-        copies = (
+    def _change_sentences(self) -> Written[list[str]]:
+        def write(destinations: Destinations) -> list[str]:
+            return [
+                f"{row.sentence}{destinations.locate_unless(row.targets, self._implied_scopes)}."
+                for row in ([] if self.has_table else self.changes)
+            ]
+
+        return self._changes.destinations.write(write)
+
+    @cached_property
+    def _object_folds(self) -> Written[tuple[FoldedList, FoldedList]]:
+        return self._change_sentences.destinations.write(self._write_object_folds)
+
+    def _write_object_folds(self, destinations: Destinations) -> tuple[FoldedList, FoldedList]:
+        followers = (
+            (change, rollup)
+            for rollup in destinations.sort(self.targets)
+            for change in self._edits[rollup.target.id].followers
+        )
+        relabeled = (
             (shared.variants[rollup.target.id].change, rollup)
             for shared in self._version_label_changes
             for rollup in shared.targets
         )
-        return self._fold_objects(copies, "version labels")
-
-    @cached_property
-    def followers(self) -> FoldedList:
-        """The objects that only get the new name or checksum of a changed object."""
-        copies = (
-            (change, rollup)
-            for rollup in self.destinations.sort(self.targets)
-            for change in self._edits[rollup.target.id].followers
+        return (
+            self._fold_objects(followers, "references or checksums", destinations),
+            self._fold_objects(relabeled, "version labels", destinations),
         )
-        return self._fold_objects(copies, "references or checksums")
 
     def _fold_objects(
-        self, copies: Iterable[tuple[ResourceChange, TargetRollup]], fields: str
+        self,
+        copies: Iterable[tuple[ResourceChange, TargetRollup]],
+        fields: str,
+        destinations: Destinations,
     ) -> FoldedList:
-        pairs = ((self.destinations.name_object(change), rollup) for change, rollup in copies)
-        statements = self.destinations.group_by_scopes(pairs)
+        pairs = ((destinations.name_object(change), rollup) for change, rollup in copies)
+        statements = destinations.group_by_scopes(pairs)
         count = len({name for statement in statements for name in statement.names})
         items = [
-            line + self._locate(targets)
+            line + destinations.locate_unless(targets, self._implied_scopes)
             for names, targets in statements
             for line in wrap_names(names)
         ]
@@ -226,39 +249,41 @@ class ReportLayout:
     @property
     def folds(self) -> tuple[FoldedList, ...]:
         """The lists below the diffs. Some may be empty."""
-        return self.followers, self.relabeled, self.counted_destinations
+        return *self._object_folds.value, _list_counted(self._diffs.destinations)
 
-    @cached_property
+    @property
     def page_folds(self) -> tuple[FoldedList, ...]:
         """Like `folds`, but for a page, which doesn't show `diffs`."""
-        return self.followers, self.relabeled, self._list_counted(has_diffs=False)
+        return *self._object_folds.value, _list_counted(self._footer.destinations)
 
-    @cached_property
-    def counted_destinations(self) -> FoldedList:
-        """The names behind each count in the other parts, such as "12 clusters"."""
-        return self._list_counted(has_diffs=True)
-
-    def _list_counted(self, *, has_diffs: bool) -> FoldedList:
-        # `destinations` records a count when it writes one, so write all parts first.
-        _ = self.headline, self.alerts, self.changes, self.followers, self.relabeled
-        _ = has_diffs and self.diffs, self.undeployed_notes, self.footer
-        return FoldedList("Full lists", list(self.destinations.list_counted()))
-
-    @cached_property
+    @property
     def undeployed_notes(self) -> list[FindingLine]:
         """The lines about `undeployed`, which follow the pull request's own changes."""
-        return list_undeployed_notes(self.undeployed, self.destinations)
+        return self._undeployed_notes.value
+
+    @cached_property
+    def _undeployed_notes(self) -> Written[list[FindingLine]]:
+        return self._object_folds.destinations.write(
+            partial(list_undeployed_notes, self.undeployed)
+        )
 
     # Diffs
 
-    @cached_property
+    @property
     def diffs(self) -> list[DiffGroup]:
         """The diffs, the most dangerous first. An object that is deleted or kept has none."""
+        return self._diffs.value
+
+    @cached_property
+    def _diffs(self) -> Written[list[DiffGroup]]:
+        return self._footer.destinations.write(self._write_diffs)
+
+    def _write_diffs(self, destinations: Destinations) -> list[DiffGroup]:
         omitted = {*self._version_label_changes, *self._omitted_inputs}
         omitted.update(one for one in self._shared_changes if is_deleted_or_kept(one.change))
         groups = group_diffs(self._edit_groups, is_brief=True, omitted=omitted)
-        titled = title_diffs(groups, self.destinations, self._implied_scopes)
-        return [*titled, *list_undeployed_diffs(self.undeployed, self.destinations)]
+        titled = title_diffs(groups, destinations, self._implied_scopes)
+        return [*titled, *list_undeployed_diffs(self.undeployed, destinations)]
 
     @cached_property
     def _omitted_inputs(self) -> list[SharedChange]:
@@ -286,11 +311,11 @@ class ReportLayout:
 
     @property
     def target_alerts(self) -> list[FindingLine]:
-        return list_alerts(self.targets, self.destinations)
+        return self.destinations.write(partial(list_alerts, self.targets)).value
 
     @property
     def finding_alerts(self) -> list[FindingLine]:
-        return list_finding_lines(self.targets, self.destinations)
+        return self.destinations.write(partial(list_finding_lines, self.targets)).value
 
     def list_highlights(self, *, only_images: bool) -> dict[str, list[CellPart]]:
         """Return the new images, and optionally the new charts and the replaced objects."""
@@ -322,9 +347,17 @@ class ReportLayout:
     @cached_property
     def baselines(self) -> str:
         """The words after "compared with", such as "the live state", or "" if that is unknown."""
-        return describe_baselines(self.report.targets, self.destinations)
+        return self.destinations.write(partial(describe_baselines, self.report.targets)).value
 
-    @cached_property
+    @property
     def footer(self) -> str:
         """The report's last line."""
-        return write_footer(self.report, self.destinations, self.baselines)
+        return self._footer.value
+
+    @cached_property
+    def _footer(self) -> Written[str]:
+        return self._undeployed_notes.destinations.write(partial(write_footer, self.report))
+
+
+def _list_counted(destinations: Destinations) -> FoldedList:
+    return FoldedList("Full lists", list(destinations.list_counted()))

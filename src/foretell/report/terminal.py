@@ -107,7 +107,7 @@ def _print_list(console: Console, title: str, items: Sequence[str]) -> None:
 def _print_changes(console: Console, layout: ReportLayout) -> None:
     """Print the changes as sentences, or as a table if they differ between clusters or stacks."""
     rows = layout.changes[:MAX_ITEMS]
-    sentences = [] if layout.has_table else list(map(layout.state_change, rows))
+    sentences = layout.change_sentences[:MAX_ITEMS]
 
     if sentences:
         console.print()

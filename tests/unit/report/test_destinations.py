@@ -22,10 +22,14 @@ def test_destinations_are_counted_only_if_their_names_do_not_fit() -> None:
     destinations = Destinations([*STAGING, *PRODUCTION])
 
     assert destinations.describe(STAGING[:4]) == "stage-0, stage-1, stage-2 and stage-3"
+    first = destinations.write(lambda writer: writer.describe(STAGING[:4], width=20))
+    second = first.destinations.write(lambda writer: writer.describe(STAGING[1:], width=20))
+    assert (first.value, second.value) == ("4 clusters", "4 clusters (set 2)")
+
+    assert destinations.describe(STAGING[1:], width=20) == "4 clusters"
     assert not any(destinations.list_counted())
-    assert destinations.describe(STAGING[:4], width=20) == "4 clusters"
-    assert destinations.describe(STAGING[1:], width=20) == "4 clusters (set 2)"
-    assert list(destinations.list_counted()) == [
+    assert len(list(first.destinations.list_counted())) == 1
+    assert list(second.destinations.list_counted()) == [
         "4 clusters with unknown changes: stage-0, stage-1, stage-2 and stage-3",
         "4 clusters (set 2) with unknown changes: stage-1, stage-2, stage-3 and stage-4",
     ]

@@ -159,7 +159,7 @@ class World:
     def read_clusters(self, text: str) -> set[str]:
         """Return the clusters that a text names or counts. A count must be spelled out."""
         if count := re.search(r"(\d+) clusters(?: \(set \d+\))?", text):
-            items = self.layout.counted_destinations.items
+            items = self.layout.folds[-1].items
             lists = dict(re.split(r"(?: with.* changes)?: ", item) for item in items)
             clusters = self.read_clusters(lists[count[0]])
             assert len(clusters) == int(count[1])

@@ -25,6 +25,7 @@ and `web-prod` on prod get one name, `web-<env>`.
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from copy import copy
 from functools import cached_property
 from itertools import filterfalse
 from typing import NamedTuple
@@ -60,11 +61,28 @@ class NameGroup(NamedTuple):
     targets: list[TargetRollup]
 
 
+class _Count(NamedTuple):
+    """A phrase such as "12 clusters", and the names that it stands for."""
+
+    text: str
+    names: frozenset[str]
+    label: str
+    results: str
+
+
+class Written[T](NamedTuple):
+    """A part of a report, and the destinations that have its counts and those of earlier parts."""
+
+    value: T
+    destinations: Destinations
+
+
 class Destinations:
     """Names the destinations, applications and objects of one report.
 
     The `describe*` methods return a noun phrase, such as "prod". The `locate*` methods return a
-    suffix for a clause, such as " on prod", which starts with a space or is empty.
+    suffix for a clause, such as " on prod", which starts with a space or is empty. They count names
+    that don't fit. To list those names later, call them through `write`.
 
     Args:
         targets: All targets, including unaffected ones, because the names depend on them.
@@ -72,7 +90,8 @@ class Destinations:
     """
 
     def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
-        self._counted: dict[str, dict[frozenset[str], tuple[str, str]]] = {}
+        self._counts: tuple[_Count, ...] = ()
+        self._new_counts: list[_Count] | None = None
         self._deployment = deployment
         self._object_names: dict[tuple[str, ...], str] = {}
         # A report may have only the fallback render that replaces a listed target.
@@ -337,6 +356,14 @@ class Destinations:
 
     # Phrases
 
+    def write[T](self, write_part: Callable[[Destinations], T]) -> Written[T]:
+        """Return a part with what it has counted. This object stays as it is."""
+        writer = copy(self)
+        writer._new_counts = counts = list(self._counts)
+        part = write_part(writer)
+        writer._counts, writer._new_counts = tuple(counts), None
+        return Written(part, writer)
+
     def describe(self, targets: Sequence[TargetRollup], width: int = _WIDTH) -> str:
         """Return "prod-eu and prod-us", a whole environment, or else "12 clusters"."""
         phrases = [phrase for _, phrase in self._describe_guessed(targets, width)]
@@ -400,22 +427,26 @@ class Destinations:
         *,
         targets: Sequence[TargetRollup],
     ) -> str:
-        """Join the labels if they fit. Otherwise, count the names, and record them."""
+        """Join the labels if they fit. Otherwise, count the names."""
         text = join_with_and(labels)
         if len(text) <= width or len(labels) <= 2:
             return text
         count = f"{len(names):,} {nouns}"
-        sets = self._counted.setdefault(count, {})
-        label = _number(count, len(sets) + 1)
-        label, _ = sets.setdefault(frozenset(names), (label, _describe_results(targets)))
+        counts = list(self._counts) if self._new_counts is None else self._new_counts
+        same_size = [known for known in counts if known.text == count]
+        for known in same_size:
+            if known.names == frozenset(names):
+                return known.label
+        label = f"{count} (set {len(same_size) + 1})" if same_size else count
+        counts.append(_Count(count, frozenset(names), label, _describe_results(targets)))
         return label
 
     def list_counted(self) -> Iterator[str]:
-        """Yield lines such as "12 clusters with changes: a, b, c" for each returned count."""
-        for sets in self._counted.values():
-            for names, (label, results) in sets.items():
-                first, *others = wrap_names(sorted(names, key=make_name_sort_key))
-                yield from (f"{label}{results}: {first}", *others)
+        """Yield a line such as "12 clusters with changes: a, b, c" for each count of the parts."""
+        texts = list(dict.fromkeys(count.text for count in self._counts))
+        for count in sorted(self._counts, key=lambda count: texts.index(count.text)):
+            first, *others = wrap_names(sorted(count.names, key=make_name_sort_key))
+            yield from (f"{count.label}{count.results}: {first}", *others)
 
     def _list_labels(self, targets: Sequence[TargetRollup]) -> list[str]:
         """Return quoted destinations, replacing those that make up an environment with its name."""
@@ -573,11 +604,6 @@ def _describe_results(targets: Sequence[TargetRollup]) -> str:
 
 def _is_release(rollup: TargetRollup) -> bool:
     return bool(rollup.names and rollup.names.is_release) and not is_application(rollup)
-
-
-def _number(count: str, number: int) -> str:
-    """Tell apart different sets of destinations that have the same size."""
-    return f"{count} (set {number})" if number > 1 else count
 
 
 def _group_names(

@@ -270,7 +270,7 @@ def _format_changes(layout: ReportLayout, budget: int) -> str:
     if layout.has_table:
         return format_rows(CHANGE_AND_DESTINATION_COLUMNS, layout.changes, budget)
 
-    sentences = list(map(layout.state_change, layout.changes))
+    sentences = layout.change_sentences
     if len(sentences) <= 1:
         return "".join(map(format_text, sentences))
     return join_lines_within_limit(

@@ -9,6 +9,7 @@ from foretell.reasons import Consequence
 from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.quoting import format_code
 from foretell.report.changes.target_status import is_stack
+from foretell.report.sections.baselines import describe_baselines
 from foretell.text.stages import rank_stage
 from foretell.text.version_labels import abbreviate_version
 from foretell.text.wording import format_count, join_names
@@ -16,12 +17,9 @@ from foretell.text.wording import format_count, join_names
 _SHORT_SHA_LENGTH = 7
 
 
-def write_footer(report: CommitReport, destinations: Destinations, baselines: str) -> str:
-    """Return the unchanged destinations, the unplanned files, missing schemas and revisions.
-
-    Args:
-        baselines: The result of `describe_baselines`.
-    """
+def write_footer(report: CommitReport, destinations: Destinations) -> str:
+    """Return the unchanged destinations, the unplanned files, missing schemas and revisions."""
+    baselines = describe_baselines(report.targets, destinations)
     parts = []
     if unchanged := _list_unchanged(report, destinations):
         parts.append(f"Nothing changes on {destinations.describe(unchanged)}")
