@@ -275,11 +275,11 @@ def _make_outcome(
     runner: Runner, result: RunResult, approved: ParsedPlan | None, key: bytes
 ) -> ApplyOutcome:
     outcome = ApplyOutcome(result, completed=runner.completed)
-    match runner.failure:
-        case HashMismatch(plan=plan, differences=differences):
-            return replace(outcome, plan=plan, differences=differences)
-        case ApprovalMissing(unapproved=unapproved):
-            return replace(outcome, unapproved=unapproved)
+    failure = runner.failure
+    if isinstance(failure, HashMismatch):
+        return replace(outcome, plan=failure.plan, differences=failure.differences)
+    if isinstance(failure, ApprovalMissing):
+        return replace(outcome, unapproved=failure.unapproved)
 
     if approved is None or result.error is None:
         return outcome

@@ -383,6 +383,8 @@ async def _check_plan_and_apply(
             if deletions := [change for change in plan.changes if "delete" in change.actions]:
                 message = describe_deletions(deletions, runner.masker.mask_address)
                 raise RunFailed(ErrorKind.BLOCKED, message)
+        case _:
+            pass
 
     if actual_hash != EMPTY_HASH or plan.action_invocations:
         await runner.apply_plan_file(terraform)
