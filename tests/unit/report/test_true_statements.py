@@ -332,7 +332,7 @@ def check_diffs(world: World) -> set[tuple[str, str]]:
                 check_lines(world, diff, cluster, title)
                 shown.add((cluster, title))
 
-    title, items = world.layout.relabeled
+    title, items = world.layout.folds[1]
     relabeled = {pair for item in items for pair in world.read_pairs(item, item)}
     assert {world.edits[pair] for pair in relabeled} <= {"label"}
     names = {match[0] for item in items for match in OBJECT.finditer(item)}
