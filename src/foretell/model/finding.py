@@ -145,22 +145,6 @@ def _format_ending(validator: str, snippet: str) -> str:
     return attribution + code_block
 
 
-@dataclass(frozen=True, slots=True)
-class Amendment:
-    """An instruction to replace a finding when its cluster is planned again.
-
-    `planning/reverts.py` creates one if a change restores an earlier value of an immutable field.
-    The cluster probably never accepted the value in between, so the failure becomes a note.
-
-    Attributes:
-        identifier: The `Resource.identifier` of the cluster or application that has the finding.
-    """
-
-    identifier: str
-    finding: Finding
-    replacement: Finding
-
-
 def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     """Return each finding once, the worst first. Those of one severity keep their order."""
     worst_first = list(Severity)

@@ -117,8 +117,9 @@ async def conclude_commit(
     whole = await _plan_whole_change(change, planner, first_round, is_whole=is_whole)
     change, reports = await accept_shown_edits(change, planner, first_round)
     reports = await flag_missing_sources(change, planner, reports)
-    reports = [await exempt_reverts(change, planner, report) for report in reports]
     reports = await note_other_policies(change, planner, reports)
+    # This amends the reports, so no later round may plan their targets again.
+    reports = [await exempt_reverts(change, planner, report) for report in reports]
 
     # Remove wrongly guessed targets before `compute_coverage`, or their files would count as read.
     reports = remove_unused_defaults(change, reports)

@@ -9,9 +9,9 @@ another change of that field, but it only makes git agree with the cluster again
 
 To recognize this, an earlier commit is planned against both the base and the head. Somebody may
 have recreated the object in between, so the blocking finding becomes a note instead of vanishing.
+The rules have already seen the original finding, so a revert can't bypass one that reads it.
 """
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -19,15 +19,17 @@ from foretell.engine.planned import PlanInputs
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.model.diagnostic import is_unknown
-from foretell.model.finding import Amendment, Check, Finding, Severity
+from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.inputs.context import Checkout
 from foretell.model.invocation import Status
-from foretell.model.plan import PlanStatus
 from foretell.model.results.change import Action
 from foretell.model.status.plan_report import PlanReport
-from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.rollup import TargetRollup, aggregate_target
+from foretell.model.status.state import ResultState
+from foretell.model.verdict import evaluate_findings
 from foretell.planning.change import PlannedChange
 from foretell.planning.planner import Planner
+from foretell.planning.reports import replace_targets
 from foretell.prose import compose
 from foretell.system.git.changes import (
     is_shallow,
@@ -54,10 +56,7 @@ class _Refusal(Frozen):
 
 
 async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanReport) -> PlanReport:
-    """Return a deployment's report, with a note for each immutable field that gets a value back.
-
-    If there is one, the deployment is planned again so that its verdicts use the notes.
-    """
+    """Return a deployment's report, with a note for each immutable field that gets a value back."""
     refusals = set[_Refusal]()
     for rollup in report.targets:
         refusals.update(_Refusal(rollup.target.ref, finding) for finding in _list_refusals(rollup))
@@ -84,14 +83,35 @@ async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanRe
     if not replacements:
         return report
 
-    amendments = _list_amendments(report.targets, replacements)
-    hints = {key: replace(inputs.hints, amendments=amendments[key]) for key in amendments}
-    _, others = change.select_deployments(report.deployment_slug)
-    (amended,) = await planner.plan([replace(inputs, hints_by_target=hints)], others)
-    has_crashed = any(rollup.has_crashed for rollup in amended.targets)
-    if has_crashed or amended.status is PlanStatus.FAILED:
-        return report  # the findings still block
-    return amended
+    return replace_targets(
+        report, [_amend(rollup, replacements, planner) for rollup in report.targets]
+    )
+
+
+def _amend(
+    rollup: TargetRollup, replacements: Mapping[_Refusal, Finding], planner: Planner
+) -> TargetRollup:
+    """Return a target with its findings replaced, and with the verdicts of the new ones."""
+    target = rollup.target
+    refusals = (_Refusal(target.ref, finding) for finding in _list_refusals(rollup))
+    notes = {one.finding: replacements[one] for one in refusals if one in replacements}
+    if not notes:
+        return rollup
+
+    invocations = []
+    for invocation in target.invocations:
+        results = []
+        for result in invocation.results:
+            # A blocked target has lost the hashes of its Terraform plans.
+            if whole := planner.results.get(result.id):
+                result = ResultState.from_result(result.id, whole)
+            findings = sort_findings(notes.get(finding, finding) for finding in result.findings)
+            results.append(replace(result, findings=findings))
+
+        of_rules = (verdict for verdict in invocation.verdicts if not verdict.is_finding)
+        verdicts = *evaluate_findings(results, invocation.evidence.diagnostics), *of_rules
+        invocations.append(replace(invocation, results=tuple(results), verdicts=verdicts))
+    return aggregate_target(replace(target, invocations=tuple(invocations)))
 
 
 async def _lacks_recent_commits(repository: Path, tip: str) -> bool:
@@ -151,23 +171,6 @@ async def _plan_between(
     inputs = replace(inputs, base_checkout=base, checkout=head, changes=None, base_configs=())
     (report,) = await planner.plan([inputs])
     return {rollup.target.ref: rollup for rollup in report.targets}
-
-
-def _list_amendments(
-    targets: Sequence[TargetRollup], replacements: Mapping[_Refusal, Finding]
-) -> dict[tuple[str, str], tuple[Amendment, ...]]:
-    """Group the replaced findings by the environment and the resource of their target."""
-    targets_by_id = {rollup.target.id: rollup.target for rollup in targets}
-    amendments = defaultdict[tuple[str, str], tuple[Amendment, ...]](tuple)
-    for rollup in targets:
-        target = rollup.target
-        # An application has no agent of its own: the agent of its cluster plans it.
-        cluster = targets_by_id[target.parent_id or target.id]
-        for finding in _list_refusals(rollup):
-            if replacement := replacements.get(_Refusal(target.ref, finding)):
-                amendment = Amendment(target.resource_identifier, finding, replacement)
-                amendments[cluster.environment_name, cluster.resource_identifier] += (amendment,)
-    return dict(amendments)
 
 
 def _list_refusals(rollup: TargetRollup) -> Sequence[Finding]:

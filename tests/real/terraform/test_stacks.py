@@ -5,13 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from foretell.cli.app import run
 from foretell.terraform.graph.configuration import parse_module
 from foretell.terraform.graph.states import format_override, make_address
 from foretell.terraform.plan.plan import REMOTE_STATE
-from tests.support.everyday.sources import claim
 from tests.support.terraform.stack_plans import NEW_PASSWORD, Plan, summarize
 from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
 
@@ -143,32 +141,3 @@ def test_neither_an_error_nor_a_removed_remote_state_reveals_a_sensitive_output(
     output = capsys.readouterr().out
     assert "terraform_data.database" in output
     assert PASSWORD not in output
-
-
-def test_a_stack_keeps_its_upstream_if_its_deployment_is_planned_again_for_a_revert(
-    repository: StackRepository, tool: Path, plan: Plan
-) -> None:
-    def write_claim(storage_class: str) -> None:
-        for path, text in claim(storage_class).items():
-            repository.write(path, text)
-
-    repository.git("rm", "-rq", "live/dev/app", "live/dev/dns")
-    repository.replace("foretell.yaml", ", {name: app}, {name: dns}", "")
-    inventory = yaml.safe_load((repository.directory / "foretell.yaml").read_text())
-    inventory["jobAgents"].append({"name": "yaml", "type": "manifests", "config": {"path": "k8s"}})
-    inventory["resources"].append({"identifier": "cluster"})
-    for deployment in inventory["deployments"]:
-        deployment["jobAgentSelector"] = '(jobAgent.name == "yaml") == (resource.name == "cluster")'
-        if deployment["name"] != "database":
-            deployment["resourceSelector"] = 'resource.name == "main"'
-    repository.write("foretell.yaml", json.dumps(inventory))
-    for storage_class in ("a", "b"):
-        write_claim(storage_class)
-        repository.commit()
-    repository.apply(tool, "dev", ["network", "database"])
-    write_claim("a")
-    repository.replace(NETWORK_MODULE, "10.0.1.0", "10.0.2.0")
-
-    database = plan()["dev/database"]
-
-    assert "10.0.2.0" in json.dumps(database), database["message"]

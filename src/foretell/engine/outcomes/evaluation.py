@@ -14,7 +14,6 @@ from foretell.engine.outcomes.rule_selection import find_environment
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.frozen import Frozen, replace
-from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inputs.context import ApplicationResource, DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.names import TargetNames
@@ -57,19 +56,14 @@ async def evaluate_response(
     if isinstance(response, FinalStatus):
         return EvaluatedResponse(response, rule_verdicts)
 
-    # Amend the findings only after the rules have run. Otherwise, a revert could bypass a rule that
-    # reads them.
     evaluated_applications = []
     for application in applications:
-        done = _amend_findings(
-            application.done, application.resource.identifier, context.hints.amendments
-        )
+        done = application.done
         verdicts = (*evaluate_findings(done.results, done.diagnostics), *application.verdicts)
-        evaluated_applications.append(replace(application, done=done, verdicts=verdicts))
+        evaluated_applications.append(replace(application, verdicts=verdicts))
 
-    done = _amend_findings(response, context.side.resource["identifier"], context.hints.amendments)
-    verdicts = (*evaluate_findings(done.results, done.diagnostics), *rule_verdicts)
-    return EvaluatedResponse(done, verdicts, evaluated_applications)
+    verdicts = (*evaluate_findings(response.results, response.diagnostics), *rule_verdicts)
+    return EvaluatedResponse(response, verdicts, evaluated_applications)
 
 
 def _list_applications(context: DispatchContext, done: Done) -> list[PlannedApplication]:
@@ -114,20 +108,3 @@ def _add_display_names(done: Done, context: DispatchContext) -> Done:
         name: replace(application, names=names) for name, application in done.applications.items()
     }
     return replace(done, names=names, applications=applications)
-
-
-def _amend_findings(done: Done, identifier: str, amendments: Sequence[Amendment]) -> Done:
-    """Replace the findings that git history has reassessed, such as those of a revert."""
-    replacements = {
-        amendment.finding: amendment.replacement
-        for amendment in amendments
-        if amendment.identifier == identifier
-    }
-    if not replacements:
-        return done
-
-    results = []
-    for result in done.results:
-        findings = [replacements.get(finding, finding) for finding in result.findings]
-        results.append(replace(result, findings=sort_findings(findings)))
-    return replace(done, results=tuple(results))

@@ -10,7 +10,6 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.model.digest import digest
-from foretell.model.finding import Amendment
 from foretell.model.plan import JsonObject
 
 
@@ -49,7 +48,6 @@ class RoundHints:
     Attributes:
         is_base_config: Only the base's inventory defines the invocation. It's never applied.
         has_trusted_inventory: No pull request has edited the inventory that defines it.
-        amendments: Replacements that the engine applies to the agent's findings.
         listed_as: The target as its peers see it, if it has any.
         cluster_peers: The paths whose objects the checks look up too.
         enforcing_deployments: The slugs of other deployments that may enforce admission policies
@@ -61,7 +59,6 @@ class RoundHints:
 
     is_base_config: bool = False
     has_trusted_inventory: bool = False
-    amendments: tuple[Amendment, ...] = ()
     listed_as: ListedPath | None = None
     cluster_peers: tuple[ListedPath, ...] = ()
     enforcing_deployments: tuple[str, ...] = ()

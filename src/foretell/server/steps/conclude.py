@@ -4,7 +4,7 @@ With the server's own inventory, they're only listed (see `server/plans/unread_f
 
 The plan of a whole repository has rounds. In the *first round*, workers planned the known targets.
 Later rounds check for reverts, and render the unread files (see `planning/commit.py`). They can add
-targets, and replace those of the first round.
+targets, replace those of the first round, and amend their findings.
 
 The later rounds run in memory, with no transaction open, and one transaction saves their results.
 If the worker dies, the next one starts again.
@@ -97,17 +97,20 @@ async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now
     """Save how the commit's report differs from the first round, and complete the plan."""
     plan = first_round.plan
     commit_report = concluded.report
-    first_round_ids = {rollup.target.id for old in first_round.reports for rollup in old.targets}
+    first_targets = {one.target.id: one for old in first_round.reports for one in old.targets}
     added_targets = [
         replace(rollup.target, deployment=plan_report.deployment_slug)
         for plan_report in commit_report.plans
         for rollup in plan_report.targets
-        if rollup.target.id not in first_round_ids
+        if rollup.target.id not in first_targets
     ]
 
     final_ids = {rollup.target.id for rollup in commit_report.targets}
-    await tx.mark_replaced(first_round_ids - final_ids)
+    await tx.mark_replaced(first_targets.keys() - final_ids)
     await tx.insert_later_targets(plan, added_targets, concluded.invocations, now)
+    for rollup in commit_report.targets:
+        if first_targets.get(rollup.target.id, rollup).findings != rollup.findings:
+            await tx.save_findings(rollup.target, now)
 
     record = replace(
         first_round.record,

@@ -97,6 +97,16 @@ class Invocations(Session):
         """Omit targets of the first round from their plan's report."""
         await self.execute("mark_replaced", {"ids": list(target_ids)})
 
+    async def save_findings(self, target: TargetState, at: datetime) -> None:
+        """Replace the findings and the verdicts of a settled target."""
+        for state in target.invocations:
+            for result in state.results:
+                findings = Json(dump(result.findings))
+                await self.execute("save_findings", {"id": result.id, "findings": findings})
+            await self.execute("delete_verdicts", {"invocation_id": state.id})
+            verdicts = [replace(verdict, overrides=()) for verdict in state.verdicts]
+            await self.insert_verdicts(state.id, verdicts, at)
+
     async def insert_later_targets(
         self,
         plan: Plan,
@@ -125,7 +135,10 @@ class Invocations(Session):
     ) -> None:
         """Settle an invocation of a later round. `invocation` is None if it has no results."""
         if invocation:
-            done = make_done(invocation.results, state.evidence, state.facts)
+            # The state's findings may be amended.
+            pairs = zip(invocation.results, state.results, strict=True)
+            results = tuple(replace(result, findings=own.findings) for result, own in pairs)
+            done = make_done(results, state.evidence, state.facts)
             await self.save_done(state.id, done, state.verdicts, at)
         else:
             final_status = FinalStatus.from_state(state)

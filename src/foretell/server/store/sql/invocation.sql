@@ -199,6 +199,12 @@ WHERE id = %(invocation_id)s AND status = 'computing'
 RETURNING @settled_columns, pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 
+-- name: save_findings
+UPDATE deployment_plan_target_result SET findings = %(findings)s WHERE id = %(id)s
+
+-- name: delete_verdicts
+DELETE FROM deployment_plan_target_result_validation WHERE result_id = %(invocation_id)s
+
 -- name: insert_verdicts
 INSERT INTO deployment_plan_target_result_validation (
     result_id, position, policy, rule, status, body, created_at
