@@ -14,7 +14,8 @@ from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.agent.sides import ConfiguredSide
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Finding, Severity
-from foretell.model.inputs.context import DispatchContext, Side
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.results.change import Action, ResourceChange

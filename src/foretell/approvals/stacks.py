@@ -28,7 +28,8 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.inputs.apply_order import OrderSettings
 from foretell.model.inputs.approvers import ApproverRule
-from foretell.model.inputs.context import Checkout, DispatchContext
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.planning.destroy import match_destroy_requests

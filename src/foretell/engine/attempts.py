@@ -21,7 +21,7 @@ from foretell.engine.planned import FinalStatus
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError, MachineFailure
 from foretell.frozen import Frozen, replace
 from foretell.inventory.secrets import SecretResolver
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import AgentSpec
 from foretell.model.invocation import Invocation, Leftovers, Status
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus

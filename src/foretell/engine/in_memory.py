@@ -44,7 +44,7 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import AgentSpec, Policy
 from foretell.model.invocation import Invocation
 from foretell.model.limits import PlanLimits

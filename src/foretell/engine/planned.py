@@ -13,10 +13,10 @@ from foretell.model.inputs.context import (
     ApplicationResource,
     Checkout,
     Deployed,
-    DispatchContext,
     TargetBranch,
     TargetIdentity,
 )
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.hints import NO_HINTS, ClusterMember, RoundHints
 from foretell.model.inputs.inventory import Deployment, Environment, Inventory
 from foretell.model.inputs.target import Target

@@ -8,7 +8,7 @@ from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import Agents
 from foretell.engine.planned import PlannedInvocation
 from foretell.errors import AgentError, AgentRejected
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.status.state import CRASH_REASONS
 from foretell.system.cache_entries import check_entries_once
 from foretell.system.quiet import get_log

@@ -28,7 +28,7 @@ from foretell.engine.outcomes.undeployed import (
     make_branch_context,
 )
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import is_same_commit
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId

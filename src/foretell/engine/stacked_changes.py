@@ -9,7 +9,7 @@ from foretell.engine.outcomes.evaluation import EvaluatedResponse
 from foretell.engine.outcomes.undeployed import compare_with_target_branch, is_unchanged
 from foretell.engine.preexisting_denials import Evaluate, is_complete, list_verdicts
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.results.result import Done, KindResult
 
 

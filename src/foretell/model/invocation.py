@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import InvocationId, JsonObject, PlanId, PlanReason, PlanStatus, TargetId
 from foretell.model.results.result import KindResult
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from foretell.model.finding import Finding
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import JsonObject
 
 RESERVED_INPUT_KEYS = frozenset(

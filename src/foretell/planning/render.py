@@ -16,7 +16,7 @@ from foretell.frozen import Frozen, get_fields, replace
 from foretell.kubernetes.agent.base import KubernetesAgent
 from foretell.kubernetes.agent.manifests import MANIFEST
 from foretell.kubernetes.sources.objects import parse_objects
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.hints import RenderHints
 from foretell.model.plan import PlanRequest
 from foretell.model.results.result import Done

@@ -18,7 +18,7 @@ from typing import Any, Final
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.model.finding import sort_findings
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.results.change import Action, Effect, ResourceChange
 from foretell.model.results.impact import get_impact

@@ -30,7 +30,8 @@ from typing import Any
 from foretell.frozen import Frozen
 from foretell.inventory.validation import suggest
 from foretell.model.finding import Finding, Severity
-from foretell.model.inputs.context import AgentRef, DispatchContext, Version
+from foretell.model.inputs.context import AgentRef, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.inputs.side_builder import SideBuilder
 from foretell.model.inputs.target import Target

@@ -20,7 +20,8 @@ from typing import overload
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.model.inputs.context import Checkout, DispatchContext, Side
+from foretell.model.inputs.context import Checkout, Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import selects_revision
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.allowed_locations import AllowedLocations

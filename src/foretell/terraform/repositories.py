@@ -12,7 +12,8 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
-from foretell.model.inputs.context import Checkout, DispatchContext, Side
+from foretell.model.inputs.context import Checkout, Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import choose_revision, selects_revision
 from foretell.model.plan import CommitRef
 from foretell.system.allowed_locations import AllowedLocations

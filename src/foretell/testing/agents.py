@@ -30,7 +30,8 @@ from foretell.errors import AgentError, AgentRejected
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
 from foretell.inventory.template_child import render
-from foretell.model.inputs.context import AgentRef, Checkout, DispatchContext, Side, Version
+from foretell.model.inputs.context import AgentRef, Checkout, Side, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import AgentId, InvocationId, JsonObject, PlanId, WorkspaceId
 from foretell.model.results.result import Done, Pending, Unsupported, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS

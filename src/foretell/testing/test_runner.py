@@ -16,7 +16,8 @@ from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected
 from foretell.inventory.validation import STRICT, FieldError
 from foretell.model.digest import digest
-from foretell.model.inputs.context import DispatchContext, Side
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.results.change import Action, ResourceChange
 from foretell.model.results.result import Done, Kind, KindResult, Outcome, Pending

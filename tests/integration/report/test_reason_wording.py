@@ -23,7 +23,8 @@ from foretell.kubernetes.source_agents.directory_agent import DirectoryAgent, Ku
 from foretell.kubernetes.source_agents.helm_agent import HelmAgent
 from foretell.kubernetes.source_agents.walk.related import MAX_REMOTE_RELATED_SOURCES
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
-from foretell.model.inputs.context import DispatchContext, Revisions, TargetBranch
+from foretell.model.inputs.context import Revisions, TargetBranch
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Guesses
 from foretell.model.plan import CommitRef
 from foretell.model.results.baseline import ComparedRevisions

@@ -32,7 +32,7 @@ from hypothesis.stateful import (
 from foretell.engine.agent.interface import EQUAL_CONFIG
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.results.result import Done, Outcome
 from foretell.system.git.versions import GitSource

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from foretell.errors import AgentUnavailable
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.results.result import Outcome, Pending
 from foretell.system.target_secrets import add_target_secrets

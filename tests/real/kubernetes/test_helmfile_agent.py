@@ -16,7 +16,7 @@ from foretell.kubernetes.helmfile import agent
 from foretell.kubernetes.helmfile import inputs as helmfile_inputs
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
 from foretell.kubernetes.helmfile.build import Build, build_helmfile
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import CompareSettings
 from foretell.model.plan import PlanId
 from foretell.reasons import Reason

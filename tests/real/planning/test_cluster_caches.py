@@ -6,7 +6,8 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.kubernetes.source_agents.directory_agent import DirectoryAgent
-from foretell.model.inputs.context import DispatchContext, Revisions
+from foretell.model.inputs.context import Revisions
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.hints import ListedPath, RoundHints
 from foretell.model.plan import PlanId, WorkspaceId
 from foretell.testing.agents import plan_until_done

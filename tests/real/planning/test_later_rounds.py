@@ -8,7 +8,7 @@ import pytest
 
 from foretell.errors import MachineFailure, Unavailable
 from foretell.kubernetes.agent.base import KubernetesAgent
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.server.plans.repository_planner import FirstRound, RepositoryPlanner
 from foretell.server.steps import conclude
 from tests.support.canary import assert_absent

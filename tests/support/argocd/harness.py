@@ -11,7 +11,7 @@ import httpx
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.results.result import Done, KindResult
 from foretell.system.memory_cache import ContentCache

@@ -11,7 +11,8 @@ from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.frozen import replace
 from foretell.kubernetes.source_agents.directory_agent import DirectoryAgent, KustomizeAgent
 from foretell.model.diagnostic import describe_diagnostics
-from foretell.model.inputs.context import ApplicationResource, Checkout, DispatchContext, Revisions
+from foretell.model.inputs.context import ApplicationResource, Checkout, Revisions
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import NO_GUESSES, Guesses
 from foretell.model.plan import ResourceId
 from foretell.model.results.result import Done

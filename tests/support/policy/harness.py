@@ -12,7 +12,7 @@ from foretell.engine.agent.interface import Agent
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.model.finding import Finding, Severity
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,

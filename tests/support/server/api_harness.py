@@ -16,7 +16,7 @@ from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.validation import FieldError
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,

@@ -15,7 +15,7 @@ from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.selectors import Selectors
 from foretell.kubernetes.diff import compare, make_kind_result
 from foretell.model.digest import Key
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,

@@ -8,7 +8,8 @@ import pytest
 
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inputs.context import AgentRef, Checkout, DispatchContext, Version
+from foretell.model.inputs.context import AgentRef, Checkout, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,

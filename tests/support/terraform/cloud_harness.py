@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from foretell.frozen import replace
-from foretell.model.inputs.context import Checkout, DispatchContext
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.results.result import Done, Outcome, Pending
 from foretell.system.settings import make_settings

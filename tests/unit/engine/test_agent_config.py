@@ -8,7 +8,7 @@ from foretell.engine.agent.interface import Agent
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.validation import FieldError
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.results.result import Outcome, Unsupported
 from tests.support.engine.fakes import FakeAgents

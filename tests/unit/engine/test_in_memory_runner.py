@@ -12,7 +12,8 @@ from foretell.errors import AgentUnavailable, Unavailable
 from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.inputs.context import Checkout, DispatchContext, Revisions
+from foretell.model.inputs.context import Checkout, Revisions
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,

@@ -11,7 +11,7 @@ from foretell.errors import AgentError, AgentRejected, AgentUnavailable, Invalid
 from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.results.result import Done, Outcome, Pending, Unmasked, Unsupported
 from foretell.reasons import Reason

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.engine.agent.interface import Agent, AgentTools, describe_missing_agent
 from foretell.engine.agent.registry import GROUP, Registry
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.results.result import Outcome, Unsupported
 from foretell.testing.agents import agent_tools

@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
 from foretell.model.inputs.config_merge import merge_config
-from foretell.model.inputs.context import AgentRef, DispatchContext, Version
+from foretell.model.inputs.context import AgentRef, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,

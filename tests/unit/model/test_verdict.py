@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.frozen import replace
-from foretell.model.inputs.context import AgentRef, DispatchContext, Side, Version
+from foretell.model.inputs.context import AgentRef, Side, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Policy, PolicyRule
 from foretell.model.invocation import Invocation
 from foretell.model.override import Override, OverrideRequirement

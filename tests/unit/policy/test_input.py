@@ -6,7 +6,8 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare, make_kind_result
 from foretell.model.digest import Key
-from foretell.model.inputs.context import AgentRef, DispatchContext, Side, Version
+from foretell.model.inputs.context import AgentRef, Side, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import AgentId, InvocationId, PlanId, WorkspaceId
 from foretell.model.results.change import Action, ResourceChange
 from foretell.model.results.result import Kind, KindResult, PolicySides

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
-from foretell.model.inputs.context import AgentRef, DispatchContext, Side, Version
+from foretell.model.inputs.context import AgentRef, Side, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.server.plans.render_groups import MAX_GROUP_SIZE, make_invoke_jobs
 from tests.support.server.api_harness import PausableAgent, SingleAgentRegistry
 

@@ -26,7 +26,8 @@ from foretell.errors import AgentError, InvalidRequest
 from foretell.frozen import Frozen
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.inputs.context import AgentRef, Checkout, DispatchContext, Side, Version
+from foretell.model.inputs.context import AgentRef, Checkout, Side, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, WorkspaceId
 from foretell.model.results.result import Done, KindResult

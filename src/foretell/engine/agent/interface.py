@@ -18,7 +18,7 @@ from foretell.frozen import replace
 from foretell.inventory.load.agent_checks import describe_load_error
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import TYPES_WITHOUT_PLAN
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject

@@ -10,7 +10,8 @@ from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import InvalidRequest
 from foretell.frozen import asdict, replace
-from foretell.model.inputs.context import Checkout, DispatchContext, Revisions, Side
+from foretell.model.inputs.context import Checkout, Revisions, Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.hints import ListedPath
 from foretell.model.inputs.inventory import Deployment, RepositorySettings
 from foretell.model.inputs.secret_reference import reject_secret_references

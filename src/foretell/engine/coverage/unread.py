@@ -10,7 +10,7 @@ from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.config_paths import find_side_paths
 from foretell.engine.coverage.file_types import InputType, may_be_input
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import UnreadFile
 from foretell.model.status.changed_file import ChangedFile, Coverage

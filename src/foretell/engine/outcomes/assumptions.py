@@ -34,7 +34,7 @@ from foretell.model.diagnostic import (
     is_unknown,
 )
 from foretell.model.finding import Check, Finding, Severity, sort_findings
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.results.result import Done, Kind, KindResult, get_facts
 from foretell.model.status.state import CRASH_REASONS

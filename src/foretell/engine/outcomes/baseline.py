@@ -13,7 +13,7 @@ that the pull request doesn't make:
 from foretell.engine.agent.interface import Agent
 from foretell.frozen import replace
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import is_same_commit
 from foretell.model.results.baseline import Baseline, ComparedRevisions
 from foretell.model.results.result import VALUES, Done

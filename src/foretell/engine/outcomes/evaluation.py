@@ -14,7 +14,8 @@ from foretell.engine.outcomes.rule_selection import find_environment
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.frozen import Frozen, replace
-from foretell.model.inputs.context import ApplicationResource, DispatchContext
+from foretell.model.inputs.context import ApplicationResource
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.names import TargetNames
 from foretell.model.plan import ResourceId

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
 from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors, make_matcher
-from foretell.model.inputs.context import ComparisonMode, DispatchContext, TargetIdentity
+from foretell.model.inputs.context import ComparisonMode, TargetIdentity
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Environment, Policy
 from foretell.model.inputs.target import SelectorMatcher
 from foretell.model.plan import EnvironmentId, JsonObject

@@ -19,7 +19,8 @@ from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen, replace
 from foretell.inventory.selectors import Selectors
-from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side, TargetIdentity
+from foretell.model.inputs.context import ComparisonMode, Side, TargetIdentity
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject

@@ -22,7 +22,7 @@ from foretell.errors import AgentError, ForetellError
 from foretell.frozen import replace
 from foretell.model.diagnostic import Diagnostic, assess_completeness, is_unknown
 from foretell.model.finding import Severity
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import is_same_commit, make_merge_base_side
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import PlanReason, PlanStatus

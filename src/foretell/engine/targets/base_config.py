@@ -15,7 +15,7 @@ from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.engine.planned import PlannedTarget
 from foretell.engine.targets.template_inputs import digest_config
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.system.reads import Changes
 
 

@@ -27,14 +27,8 @@ from foretell.errors import ForetellError, InvalidRequest
 from foretell.frozen import replace
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inputs.agent_pairs import AgentPair
-from foretell.model.inputs.context import (
-    AgentRef,
-    DispatchContext,
-    Revisions,
-    Side,
-    Version,
-    make_version,
-)
+from foretell.model.inputs.context import AgentRef, Revisions, Side, Version, make_version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import AgentSpec
 from foretell.model.inputs.revision import is_plain_commit, make_merge_base_side, selects_revision
 from foretell.model.inputs.target import SelectorMatcher

@@ -37,7 +37,8 @@ from foretell.kubernetes.agent.manifests import (
 )
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.model.diagnostic import Diagnostic, describe_new_errors
-from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side, Version
+from foretell.model.inputs.context import ComparisonMode, Side, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import is_plain_commit, is_same_commit
 from foretell.model.plan import JsonObject
 from foretell.model.results.result import Done, KindResult, Outcome, require_proof_of_no_changes

@@ -34,7 +34,8 @@ from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.objects.identity import format_title
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import Key, derive_key_with_id
-from foretell.model.inputs.context import ComparisonMode, DispatchContext
+from foretell.model.inputs.context import ComparisonMode
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets

@@ -15,7 +15,8 @@ from foretell.frozen import replace
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.inputs import encode
 from foretell.model.digest import digest
-from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side
+from foretell.model.inputs.context import ComparisonMode, Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.sides import Sides
 from foretell.system.clock import PhaseTimer

@@ -73,7 +73,8 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.shared_state import SharedRenderState
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.inputs.context import Checkout, ComparisonMode, DispatchContext, Revisions
+from foretell.model.inputs.context import Checkout, ComparisonMode, Revisions
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.hints import ListedPath, RenderHints
 from foretell.model.results.baseline import ComparedRevisions
 from foretell.model.results.result import Done

@@ -9,7 +9,7 @@ from foretell.kubernetes.agent.sides import ConfiguredSide
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import is_same_commit
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree

@@ -26,7 +26,7 @@ from foretell.kubernetes.sources.specs import (
     SourceSpec,
     Variables,
 )
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.sides import Sides
 
 

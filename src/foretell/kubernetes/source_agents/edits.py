@@ -30,7 +30,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.pointers import select_pointers
 from foretell.kubernetes.sources.specs import DeploySpec, Release
 from foretell.model.digest import digest
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.reads import compare_directories
 from foretell.system.tree import safe_join

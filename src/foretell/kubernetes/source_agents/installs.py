@@ -15,7 +15,7 @@ from foretell.kubernetes.source_agents.render import render_source, run_batches
 from foretell.kubernetes.sources.problems import RaisedError
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.system.tool_log import explain_tools
 
 

@@ -59,7 +59,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.digest import digest
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import RunCache

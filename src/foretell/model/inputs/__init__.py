@@ -1,6 +1,6 @@
 """What goes into a plan: the configuration, its targets, and the input of each agent.
 
-Start reading at `context.py`, which defines that input.
+Start reading at `dispatch.py`, which defines that input, and `context.py`, which has its parts.
 
     inventory.py                        what is deployed where, and under which rules
     approvers.py, destroy.py            its entries for Terraform's applies and destructions

@@ -8,7 +8,7 @@ from foretell.engine.agent.interface import Agent, Agents
 from foretell.engine.planned import PlannedTarget
 from foretell.engine.targets.template_inputs import with_template_inputs
 from foretell.errors import AgentUnavailable
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.system.tool_log import wait_for_git
 
 

@@ -20,7 +20,7 @@ from foretell.engine.planned import PlannedTarget
 from foretell.errors import AgentRejected, RevisionNotFound
 from foretell.forges.github.forge import Forge
 from foretell.frozen import Frozen
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import Plan, PlanRequest, PlanStatus
 from foretell.server.plans.git_sources import group_by_source, retry_briefly
 from foretell.server.plans.progress import make_first_report_job

@@ -22,7 +22,8 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.digest import digest
-from foretell.model.inputs.context import AgentRef, ApplicationResource, DispatchContext
+from foretell.model.inputs.context import AgentRef, ApplicationResource
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, Refresh, TargetId
 from foretell.model.results.result import Done, make_done

@@ -24,7 +24,7 @@ from foretell.engine.coverage.unread import list_unread_files
 from foretell.errors import AgentRejected, AgentUnavailable, Forbidden
 from foretell.forges.github.forge import Forge
 from foretell.frozen import Frozen, replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.invocation import Status
 from foretell.model.plan import Plan, PlanRequest, UnreadFile

@@ -34,7 +34,7 @@ from foretell.engine.planned import (
 )
 from foretell.errors import IllegalTransition
 from foretell.frozen import asdict, get_fields, replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId
 from foretell.model.results.result import Done, KindResult, Pending, get_facts, make_done

@@ -15,7 +15,8 @@ import msgspec
 from foretell.frozen import replace
 from foretell.model.delivery import ReportDelivery
 from foretell.model.finding import Finding
-from foretell.model.inputs.context import AgentRef, DispatchContext
+from foretell.model.inputs.context import AgentRef
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import Plan, PlanReason, PlanRequest, PlanStatus, UnreadFile
 from foretell.model.results.change import ResourceChange

@@ -14,7 +14,8 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected, RevisionNotFound
 from foretell.frozen import Frozen, NoRepr
-from foretell.model.inputs.context import DispatchContext, Side, TargetBranch
+from foretell.model.inputs.context import Side, TargetBranch
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import choose_revision, is_commit_id
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.merge import MergeFailed

@@ -28,8 +28,9 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.inventory.validation import FieldError
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import MIN_KEY_BYTES
-from foretell.model.inputs.context import ComparisonMode, DispatchContext
+from foretell.model.inputs.context import ComparisonMode
 from foretell.model.inputs.destroy import DestroyEntry
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.secret_reference import read_secret_reference
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject

@@ -27,7 +27,8 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
-from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side
+from foretell.model.inputs.context import ComparisonMode, Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.system.tree import join_without_links, safe_join
 from foretell.terraform.cli_agent.commands import PlanEnvironment
 from foretell.terraform.cli_agent.environment import EnvironmentMaker

@@ -15,7 +15,8 @@ from contextlib import asynccontextmanager
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side
+from foretell.model.inputs.context import ComparisonMode, Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.cli_agent.environment import EnvironmentMaker

@@ -19,7 +19,7 @@ from pathlib import Path
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.secrets.names import get_name_patterns
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation.confinement import Confinement

@@ -11,7 +11,8 @@ from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.model.inputs.context import Checkout, DispatchContext
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.tree import find_work_tree
 from foretell.terraform.cli_agent.config import TerraformConfig

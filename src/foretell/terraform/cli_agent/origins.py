@@ -11,7 +11,8 @@ from functools import reduce
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.model.inputs.context import DispatchContext, Side
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.terraform.cli_agent.job_files import find_checkout
 from foretell.terraform.cli_agent.side import Omit, check_out_stack, check_out_tree, prepare_side
 from foretell.terraform.cli_agent.stacks import RepositoryStacks

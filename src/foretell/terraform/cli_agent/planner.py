@@ -22,7 +22,7 @@ from pathlib import Path
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError
 from foretell.frozen import Frozen, replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.system.tree import safe_join
 from foretell.terraform.cli_agent.commands import (
     PlanCommands,

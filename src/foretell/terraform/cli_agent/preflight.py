@@ -12,7 +12,7 @@ from functools import partial
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.inventory.secrets import SecretResolver
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.secrets.names import get_name_patterns
 from foretell.system.git.changes import list_ignored
 from foretell.terraform.cli_agent.commands import is_reserved_variable

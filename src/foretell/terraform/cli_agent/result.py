@@ -14,7 +14,8 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import Key
-from foretell.model.inputs.context import ComparisonMode, DispatchContext
+from foretell.model.inputs.context import ComparisonMode
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.results.baseline import ComparedRevisions
 from foretell.model.results.result import PLAN_KIND, Done, KindResult, require_proof_of_no_changes
 from foretell.secrets.masking import Secrets

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.terraform.cli_agent.base_comparison import BaseComparer, changes_encryption
 from foretell.terraform.cli_agent.base_plan import BasePlanner
 from foretell.terraform.cli_agent.commands import PlanEnvironment

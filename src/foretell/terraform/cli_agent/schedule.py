@@ -23,7 +23,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, MachineFailure
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.terraform.cli_agent.commands import locate_planned_state

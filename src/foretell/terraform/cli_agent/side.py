@@ -18,7 +18,8 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.inventory.secrets import SecretResolver
-from foretell.model.inputs.context import DispatchContext, Side
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.secret_reference import read_secret_reference
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES, SecretNames, get_name_patterns

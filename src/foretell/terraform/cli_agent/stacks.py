@@ -20,8 +20,8 @@ from pathlib import Path
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.model.inputs.context import DispatchContext
 from foretell.model.inputs.destroy import DestroyEntry
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.sides import Sides
 from foretell.system.planned_checkouts import PlannedCheckouts

@@ -17,8 +17,9 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.engine.targets.template_inputs import digest_config
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.model.inputs.context import DispatchContext, Side
+from foretell.model.inputs.context import Side
 from foretell.model.inputs.destroy import StackLocation
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.results.result import PLAN_KIND, Done, KindResult
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.cli_agent.config import INPUT_PREFIX, TerraformConfig

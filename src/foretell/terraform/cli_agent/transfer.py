@@ -16,7 +16,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, asdict, replace
 from foretell.model.digest import derive_key, digest
-from foretell.model.inputs.context import DispatchContext, Version
+from foretell.model.inputs.context import Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.terraform.plan.stack_result import StackOutcome
 from foretell.terraform.stack import Stack
 

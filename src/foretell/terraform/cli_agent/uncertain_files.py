@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.reasons import Reason
 from foretell.terraform.cli_agent.stacks import RepositoryStacks
 from foretell.terraform.cli_agent.target_stack import read_side

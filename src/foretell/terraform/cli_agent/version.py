@@ -9,7 +9,8 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.engine.targets.template_inputs import with_template_inputs
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.model.inputs.context import DispatchContext, Side
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.terraform.cli_agent.job_files import add_job_files
 from foretell.terraform.cli_agent.side import find_side_files
 from foretell.terraform.cli_agent.target_stack import locate_state, read_interface, read_side

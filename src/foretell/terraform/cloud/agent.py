@@ -24,7 +24,8 @@ from foretell.errors import AgentRejected
 from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError
 from foretell.model.digest import digest, digest_with_key
-from foretell.model.inputs.context import DispatchContext, Side
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.results.result import Done, Outcome, Unsupported

@@ -8,7 +8,8 @@ from datetime import timedelta
 
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import Key
-from foretell.model.inputs.context import DispatchContext, Side
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.results.result import Pending
 from foretell.secrets import masking

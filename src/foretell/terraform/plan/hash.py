@@ -29,7 +29,7 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.model.digest import MIN_KEY_BYTES, Key, derive_key_with_id, make_key_with_id
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.secrets.sensitivity import normalize_flags
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.text.exact_json import dump_canonical

@@ -11,7 +11,8 @@ from foretell.errors import Unavailable
 from foretell.forges.github.events import parse_event
 from foretell.forges.github.forge import GithubForge
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext, Version
+from foretell.model.inputs.context import Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (

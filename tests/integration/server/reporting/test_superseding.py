@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import PlanId
 from foretell.server.steps.submit import Submission
 from foretell.server.store.queue import Step

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from foretell.inventory.secrets import SecretResolver
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject
 from foretell.model.results.result import Outcome, Pending

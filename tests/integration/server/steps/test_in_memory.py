@@ -9,7 +9,7 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.model.digest import digest
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import (
     AgentSpec,
     Environment,

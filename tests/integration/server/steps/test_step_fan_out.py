@@ -7,7 +7,8 @@ import pytest
 from foretell.engine.planned import PlanInputs
 from foretell.errors import ForetellError
 from foretell.frozen import replace
-from foretell.model.inputs.context import Checkout, DispatchContext, Version
+from foretell.model.inputs.context import Checkout, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import (
     AgentSpec,
     CompareSettings,

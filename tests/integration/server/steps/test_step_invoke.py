@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, Plan, PlanRequest, PlanStatus
 from foretell.model.results.result import Done, Outcome, Pending, Unsupported

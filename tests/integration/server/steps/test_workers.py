@@ -13,7 +13,7 @@ import structlog
 
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.frozen import replace
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import JsonObject, Plan, PlanStatus

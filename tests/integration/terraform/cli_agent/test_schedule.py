@@ -13,7 +13,8 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.frozen import replace
-from foretell.model.inputs.context import Checkout, DispatchContext, Revisions
+from foretell.model.inputs.context import Checkout, Revisions
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.system.settings import make_settings
 from foretell.terraform.cli_agent.commands import locate_planned_state

@@ -14,7 +14,7 @@ import pytest
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.frozen import replace
 from foretell.model.digest import Key
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import CompareSettings
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import CommitRef, PlanId

@@ -21,7 +21,8 @@ from foretell.kubernetes.agent.compare import UNKNOWN_BASE_NOTE
 from foretell.kubernetes.helm import chart_info, client
 from foretell.kubernetes.helm.fingerprint import fingerprint_chart
 from foretell.kubernetes.source_agents.helm_agent import HelmAgent
-from foretell.model.inputs.context import Checkout, DispatchContext
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef, InvocationId, JsonObject
 from foretell.model.results.change import Action

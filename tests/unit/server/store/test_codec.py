@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from msgspec import Struct
 
 from foretell.errors import InvalidRequest
-from foretell.model.inputs.context import Deployed, DispatchContext, Side
+from foretell.model.inputs.context import Deployed, Side
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Policy, Resource
 from foretell.model.plan import JsonObject, PlanRequest
 from foretell.model.results.change import ResourceChange

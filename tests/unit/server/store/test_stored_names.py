@@ -7,7 +7,8 @@ from msgspec import inspect
 
 from foretell.model.delivery import ReportDelivery
 from foretell.model.finding import Finding
-from foretell.model.inputs.context import Deployed, DispatchContext
+from foretell.model.inputs.context import Deployed
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.inventory import Inventory
 from foretell.model.plan import PlanRequest, UnreadFile
 from foretell.model.results.change import ResourceChange

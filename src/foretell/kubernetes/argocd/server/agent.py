@@ -30,7 +30,7 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     make_temporary_name,
     sweep_server,
 )
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.results.result import Done, Outcome, Pending

@@ -64,7 +64,8 @@ from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.diff.deployer_inputs import remove_inputs
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inputs.context import DispatchContext, Version
+from foretell.model.inputs.context import Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import COMMIT_KEYS, is_commit_id, is_same_commit
 from foretell.model.plan import CommitRef
 from foretell.model.results.baseline import Baseline, ComparedRevisions

@@ -21,7 +21,8 @@ from foretell.kubernetes.argocd.server.untrusted import (
     parse_untrusted_template,
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
-from foretell.model.inputs.context import DispatchContext, Side, Version
+from foretell.model.inputs.context import Side, Version
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import choose_revision
 from foretell.model.plan import CommitRef, WorkspaceId
 from foretell.system.git.versions import GitSource

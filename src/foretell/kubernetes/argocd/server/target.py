@@ -18,7 +18,7 @@ from foretell.kubernetes.argocd.server.rest.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.side import ApplicationSide, read_unchecked_application
 from foretell.kubernetes.argocd.server.template import DesiredApplication
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.text.nested import get_map
 
 

@@ -43,7 +43,7 @@ from foretell.kubernetes.source_agents.pairs import (
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.model.digest import digest
 from foretell.model.finding import Finding, ProblemKey, Severity
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.prose import ObjectKey
 
 _Breaks = dict[ProblemKey, Finding]

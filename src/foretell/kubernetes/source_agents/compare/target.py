@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.sources.config import DirectoryConfig
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.prose import Mask
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns

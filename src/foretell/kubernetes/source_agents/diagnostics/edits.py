@@ -13,7 +13,7 @@ from foretell.kubernetes.deployers.chart_versions import ClusterRead
 from foretell.kubernetes.source_agents.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.prose import Text, compose
 from foretell.reasons import Reason
 from foretell.text.wording import join_names, join_with_and

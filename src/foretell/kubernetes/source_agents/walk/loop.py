@@ -40,7 +40,7 @@ from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import DeployerChain
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.isolation.process import LimitExceeded
