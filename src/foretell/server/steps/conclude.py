@@ -110,7 +110,7 @@ async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now
     await tx.insert_later_targets(plan, added_targets, concluded.invocations, now)
     for rollup in commit_report.targets:
         if first_targets.get(rollup.target.id, rollup).findings != rollup.findings:
-            await tx.save_findings(rollup.target, now)
+            await tx.amend_findings(rollup.target, now)
 
     record = replace(
         first_round.record,

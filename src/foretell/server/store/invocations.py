@@ -97,12 +97,12 @@ class Invocations(Session):
         """Omit targets of the first round from their plan's report."""
         await self.execute("mark_replaced", {"ids": list(target_ids)})
 
-    async def save_findings(self, target: TargetState, at: datetime) -> None:
+    async def amend_findings(self, target: TargetState, at: datetime) -> None:
         """Replace the findings and the verdicts of a settled target."""
         for state in target.invocations:
             for result in state.results:
                 findings = Json(dump(result.findings))
-                await self.execute("save_findings", {"id": result.id, "findings": findings})
+                await self.execute("amend_findings", {"id": result.id, "findings": findings})
             await self.execute("delete_verdicts", {"invocation_id": state.id})
             verdicts = [replace(verdict, overrides=()) for verdict in state.verdicts]
             await self.insert_verdicts(state.id, verdicts, at)

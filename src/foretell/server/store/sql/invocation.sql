@@ -199,7 +199,7 @@ WHERE id = %(invocation_id)s AND status = 'computing'
 RETURNING @settled_columns, pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
 
--- name: save_findings
+-- name: amend_findings
 UPDATE deployment_plan_target_result SET findings = %(findings)s WHERE id = %(id)s
 
 -- name: delete_verdicts
