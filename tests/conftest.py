@@ -79,6 +79,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="install a missing tool when a test needs it, instead of skipping the test",
     )
+    parser.addoption(
+        "--check-caches",
+        action="store_true",
+        help="in all tests with real tools, compute each cache hit again, and compare the results",
+    )
 
 
 def pytest_collection_finish() -> None:

@@ -74,6 +74,13 @@ def get_fields(value: Any) -> dict[str, Any]:
     return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
 
 
+def list_compared_values(value: Any) -> tuple[Any, ...]:
+    """Return the values of the fields that `==` compares."""
+    if isinstance(value, Frozen):
+        return msgspec.structs.astuple(value)
+    return tuple(getattr(value, field.name) for field in dataclasses.fields(value) if field.compare)
+
+
 def asdict(value: Any) -> dict[str, Any]:
     """Like `get_fields`, but also convert the data in fields, lists, tuples and dicts.
 

@@ -6,7 +6,14 @@ import os
 import tempfile
 from collections.abc import AsyncIterator, Callable, Generator, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from contextlib import (
+    AbstractContextManager,
+    ExitStack,
+    closing,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -19,6 +26,7 @@ from foretell.kubernetes.helm.client import HelmBinary
 from foretell.kubernetes.helm.render import HelmOutput, HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.system import api_server
+from foretell.system.cache_keys import make_key
 from foretell.system.isolation import process
 from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED
@@ -26,6 +34,7 @@ from foretell.system.net.http import HttpClient, HttpOptions
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
 from tests.support.argocd.server import ArgoCd, start_argo_cd
+from tests.support.caches import check_hits
 from tests.support.everyday.plans import Shop, make_shop
 from tests.support.forges.gitea_server import Gitea, start_gitea
 from tests.support.kubernetes.api_server import Kubernetes, start_kubernetes
@@ -362,16 +371,29 @@ def _helm_outputs() -> dict[str, HelmOutput]:
     return {}
 
 
+@pytest.fixture(autouse=True)
+def checks_caches(request: pytest.FixtureRequest) -> Iterator[bool]:
+    """Check each cache hit in the tests of the package `secrets`, or with `--check-caches`."""
+    is_on = request.config.getoption("--check-caches") or request.path.parent.name == "secrets"
+    with check_hits() if is_on else nullcontext():
+        yield is_on
+
+
 @pytest.fixture
-def shared_renders(_helm_outputs: dict[str, HelmOutput], monkeypatch: pytest.MonkeyPatch) -> None:
+def shared_renders(
+    _helm_outputs: dict[str, HelmOutput], checks_caches: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Let plans share equal renders and rule evaluations, as those of a server's worker do."""
+    if checks_caches:
+        return
     share_runs(monkeypatch, identify_build)
     template = HelmRunner.template
 
+    @functools.wraps(template)
     async def template_once(
         runner: HelmRunner, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs
     ) -> HelmOutput:
-        key = inputs.digest(binary)
+        key = make_key(binary, inputs)
         if key not in _helm_outputs or inputs.chart.info.features:  # such as random values
             _helm_outputs[key] = await template(runner, tools, binary, inputs)
         return _helm_outputs[key]

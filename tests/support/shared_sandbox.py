@@ -13,11 +13,12 @@ from threading import Thread
 from typing import Any
 
 from foretell.inventory.template import Templates
+from foretell.system.cache_keys import Service
 from foretell.system.isolation.sandbox import FunctionSandbox
 
 
 @dataclass(frozen=True)
-class SharedSandbox:
+class SharedSandbox(Service):
     """An `Isolation` that forwards calls from any event loop to one `FunctionSandbox`."""
 
     loop: asyncio.AbstractEventLoop

@@ -12,15 +12,13 @@ The files come from a pull request, so both run in the sandbox, a child process.
 """
 
 import asyncio
-import json
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
-from types import FunctionType
 
-from foretell.frozen import Frozen, NoRepr, get_fields, has_fields, replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.file_search import (
     Extractor,
     SearchableCheckout,
@@ -28,7 +26,6 @@ from foretell.kubernetes.file_search import (
     pad_word,
     split_words,
 )
-from foretell.model.digest import digest
 from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import ContentCache
@@ -122,6 +119,10 @@ class InputFinder:
         self._id = new_id()
         self._cache = ContentCache(_MAX_CACHED_STEPS, _MAX_CACHED_BYTES)
 
+    @property
+    def key_content(self) -> tuple[Changes, bool]:
+        return self.changes, self.validates
+
     async def run[T](self, root: Path, step: Callable[..., T], *args: object) -> tuple[Inputs, T]:
         """Run `step(reads, *args)` in the checkout `root`, and return its inputs and its result."""
         await asyncio.sleep(0)  # otherwise, a loop over cached results would block the worker
@@ -133,15 +134,11 @@ class InputFinder:
             if not inputs.may_differ(changes):
                 return inputs, result
 
-        key = digest("inputs", str(root), encode((step, args)))
-        return await self._cache.get_or_create(
-            key, lambda: self.isolation.run(_record_inputs, root, self._id, step, args)
-        )
+        return await self.compute(_record_inputs, root, self._id, step, args)
 
-    async def compute[T](self, key: str, step: Callable[..., T], *args: object) -> T:
-        """Return `step(*args)` without recording inputs. The cache `key` must identify `args`."""
-        key = digest("step", encode(step), key)
-        return await self._cache.get_or_create(key, lambda: self.isolation.run(step, *args))
+    async def compute[T](self, step: Callable[..., T], *args: object) -> T:
+        """Return `step(*args)` without recording inputs."""
+        return await self._cache.call(self.isolation.run, step, *args)
 
     async def select(
         self, root: Path, sources: Mapping[str, Inputs], matches: Callable[[TokenIndex], bool]
@@ -153,8 +150,7 @@ class InputFinder:
 
     async def list_charts(self) -> frozenset[str]:
         """Return each path that may be a chart in the base or the head."""
-        changes = self.changes
-        return await self.compute("the change", _list_charts, changes.head, changes.files)
+        return await self.compute(_list_charts, self.changes)
 
     async def find_files(self, root: Path, paths: Iterable[str]) -> Inputs:
         """Return the inputs that consist of these files, which may not exist."""
@@ -210,32 +206,14 @@ class TokenIndex:
         return self._extracts[find]
 
 
-def encode(value: object) -> str:
-    """Serialize JSON values, data classes and functions, for comparisons and cache keys.
-
-    Unlike `==`, this distinguishes 1 from True:
-
-    >>> encode({"b": 1, "a": True})
-    '{"a": true, "b": 1}'
-    """
-    return json.dumps(value, sort_keys=True, ensure_ascii=True, default=_make_serializable)
-
-
-def _make_serializable(value: object) -> object:
-    if isinstance(value, FunctionType):
-        return value.__module__, value.__qualname__
-    if not has_fields(value):
-        return str(value)
-    return [type(value).__name__, *get_fields(value).values()]
-
-
-def _list_charts(head: Path, changed_files: Iterable[str]) -> frozenset[str]:
+def _list_charts(changes: Changes) -> frozenset[str]:
     """Return the chart directories and archives: `charts/web` for `charts/web/Chart.yaml`.
 
     Links, submodules and deleted files count too, because they may stand for a chart.
     """
+    head = changes.head
     charts = set()
-    for path in {*list_entries(head, ""), *changed_files}:
+    for path in {*list_entries(head, ""), *changes.files}:
         directory, name = os.path.split(path)
         file = f"{head}/{path}"
         if name == "Chart.yaml":

@@ -20,7 +20,6 @@ from typing import Any, Final
 
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen
-from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
 from foretell.model.results.change import Action
 from foretell.model.results.result import PLAN_KIND
@@ -37,6 +36,7 @@ from foretell.policy.runtime import (
     dump_input,
     summarize_errors,
 )
+from foretell.system.cache_keys import Service
 from foretell.system.isolation.process import ProcessError
 from foretell.system.memory_cache import ContentCache
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
@@ -67,7 +67,7 @@ class _CompiledDirectory(Frozen):
     errors: Sequence[str] = ()
 
 
-class ConftestRules:
+class ConftestRules(Service):
     """Checks and evaluates directories. The methods raise ToolUnusable if OPA is missing."""
 
     def __init__(self, cli: OpaCli) -> None:
@@ -98,9 +98,8 @@ class ConftestRules:
         return _collect_messages(documents, outputs)
 
     async def _get_compiled(self, sources: RegoFiles) -> _CompiledDirectory:
-        key = digest("conftest", sources)
         try:
-            return await self._directories.get_or_create(key, lambda: self._compile(sources))
+            return await self._directories.call(self._compile, sources)
         except ProcessError as error:  # not cached: OPA itself may have failed
             return _CompiledDirectory(errors=[describe_failure(error)])
 

@@ -18,7 +18,6 @@ import asyncio
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest, Problem, ToolUnusable
@@ -42,6 +41,7 @@ from foretell.policy.runtime import (
     dump_input,
     summarize_errors,
 )
+from foretell.system.cache_keys import Service
 from foretell.system.isolation.process import Limits, ProcessError
 from foretell.system.memory_cache import ContentCache
 from foretell.system.toolchain import Toolchain
@@ -59,7 +59,7 @@ class Inspection(Frozen):
     warnings: Sequence[RegoError] = ()
 
 
-class Opa:
+class Opa(Service):
     """Implements `Validator` with OPA. Use it in one event loop.
 
     Set `has_plugins` if third-party agents are installed, whose kinds can have any name.
@@ -115,9 +115,8 @@ class Opa:
         return await asyncio.gather(*(self._get_inspection(rego, shared) for rego in sources))
 
     async def _get_inspection(self, rego: str, compiled: Mapping[str, Module]) -> Inspection:
-        inspect = partial(self._inspect, rego, compiled.get(rego))
         try:
-            return await self._inspections.get_or_create(rego, inspect)
+            return await self._inspections.call(self._inspect, rego, compiled.get(rego))
         except ProcessError as error:  # not cached: OPA itself may have failed, not the rule
             return Inspection(None, [RegoError(0, describe_failure(error))])
 

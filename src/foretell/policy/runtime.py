@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen
+from foretell.system.cache_keys import Service
 from foretell.system.isolation.limit_factor import advise_higher_limit
 from foretell.system.isolation.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
 from foretell.system.isolation.scratch import get_scratch_directory
@@ -156,7 +157,7 @@ class RegoDialect(Frozen):
 _NATIVE: Final = RegoDialect()
 
 
-class OpaCli:
+class OpaCli(Service):
     """The `opa` executable, 1.0 or newer. It's found, or downloaded, for the first query."""
 
     def __init__(self, toolchain: Toolchain, limits: Limits) -> None:
@@ -178,9 +179,7 @@ class OpaCli:
         exceeds a limit, and ToolUnusable if it's missing.
         """
         path = await self._toolchain.find(OPA)
-        capabilities = await self._capabilities.get_or_create(
-            f"{path} {dialect.is_v0}", lambda: self._read_capabilities(path, dialect)
-        )
+        capabilities = await self._capabilities.call(self._read_capabilities, path, dialect)
 
         arguments = ["eval", "--format=json", "--stdin-input", *dialect.syntax_options]
         if dialect.is_strict:

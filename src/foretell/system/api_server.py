@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import replace
+from foretell.system.cache_keys import Service
 from foretell.system.isolation.cpu_time import OutOfTime, limit_cpu_time
 from foretell.system.isolation.limit_factor import advise_higher_limit, read_limit_factor
 from foretell.system.isolation.process import CompletedProcess, Limits, Supervisor, run
@@ -157,7 +158,7 @@ class _StartFailure(NamedTuple):
     reason: str
 
 
-class ApiServers:
+class ApiServers(Service):
     """Starts a server when it's first needed, and lends it to one borrower at a time.
 
     Attributes:

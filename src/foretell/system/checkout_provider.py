@@ -26,6 +26,7 @@ from foretell.model.inputs.revision import selects_revision
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.cache import CacheLimit
+from foretell.system.cache_keys import Service
 from foretell.system.git import Checkouts
 from foretell.system.git.versions import (
     GitSource,
@@ -69,7 +70,7 @@ class CheckoutTree(Frozen):
         return safe_join_tree(self.root, self.path) if path.is_dir() else path
 
 
-class CheckoutProvider:
+class CheckoutProvider(Service):
     """Opens the repositories and directories that a config names, if they are allowed.
 
     Methods raise AgentRejected if access isn't allowed, AgentUnavailable if a remote is down.

@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 from typing import Protocol
 
 from foretell.model.results.evidence import Phase
+from foretell.system.cache_keys import Service
 
 
 class Clock(Protocol):
@@ -24,7 +25,7 @@ class SystemClock:
         return self._latest
 
 
-class PhaseTimer:
+class PhaseTimer(Service):
     """Measure the phases of a plan. `begin` also ends the previous phase."""
 
     def __init__(self, clock: Clock) -> None:

@@ -7,22 +7,29 @@ Choose a cache by the *lifetime* of its results, instead of adding a scope to th
     RunCache        a local command, or      the key has paths or URLs, whose content can change
                     one plan on a server     between two runs
     PlanCache       one plan                 the result depends on the plan's request or round
+
+A step is cached with `call`, which derives the key from its arguments: see `cache_keys.py`.
+`get_or_create` takes a key of your own. It's for a fetch, whose result must stay the same for a
+plan although the remote changes, and for remembering the first of several equivalent values.
 """
 
 import asyncio
 import pickle
+from abc import ABC, abstractmethod
 from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, ClassVar
 
+from foretell.system.cache_keys import Service, make_key
 from foretell.system.quiet import get_log
 
 _hits = Counter[str]()
 _misses = Counter[str]()
 
 
-class MemoryCache:
+class MemoryCache(Service):
     """Deduplicates concurrent calls with the same key, and caches their results.
 
     Results stay in the memory of this process, because they contain secrets. So workers don't share
@@ -47,6 +54,15 @@ class MemoryCache:
         # By task rather than key, because callers can still wait for an evicted task.
         self._caller_counts: dict[asyncio.Task[Any], int] = {}
 
+    async def call[**P, T](
+        self, step: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Return the result of a step. Raises TypeError for an argument that can't be in a key."""
+        return await self._call("", partial(step, *args, **kwargs))
+
+    async def _call[T](self, scope: str, step: partial[Awaitable[T]]) -> T:
+        return await self.get_or_create(make_key(scope, step), step)
+
     async def get_or_create[T](self, key: str, create: Callable[[], Awaitable[T]]) -> T:
         """Return the result for `key`. Canceling one caller doesn't cancel the others."""
         task = self._tasks.get(key)
@@ -66,8 +82,11 @@ class MemoryCache:
                 del self._caller_counts[task]
                 await self._cancel_if_running(key, task)
 
-    def find(self, key: str) -> Any:
-        """Return the result for `key`, or None unless it's ready."""
+    def find[**P, T](
+        self, step: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T | None:
+        """Return the result of an earlier `call`, or None unless it's ready."""
+        key = make_key("", partial(step, *args, **kwargs))
         return self._tasks[key].result() if key in self._sizes else None
 
     async def _cancel_if_running(self, key: str, task: asyncio.Task[Any]) -> None:
@@ -124,22 +143,37 @@ class _RunResults(MemoryCache):
     lifetime = "run"
 
 
-class PlanCache:
-    """Shares results only among the targets of one plan. The limits are for all plans together."""
+class _ScopedCache(Service, ABC):
+    """Shares results only within the scope of a plan. The limits are for all plans together."""
 
-    def __init__(self, max_results: int = 256, max_bytes: int = 128 * 1024**2) -> None:
-        self._results = _PlanResults(max_results, max_bytes)
+    _results: MemoryCache
+
+    @abstractmethod
+    def _get_scope(self, plan_id: str) -> str: ...
+
+    async def call[**P, T](
+        self, plan_id: str, step: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        return await self._results._call(self._get_scope(plan_id), partial(step, *args, **kwargs))
 
     async def get_or_create[T](
         self, plan_id: str, key: str, create: Callable[[], Awaitable[T]]
     ) -> T:
-        return await self._results.get_or_create(f"{plan_id} {key}", create)
+        return await self._results.get_or_create(f"{self._get_scope(plan_id)} {key}", create)
 
 
-class RunCache:
-    """Like `PlanCache`, but the plans of a local command share their results.
+class PlanCache(_ScopedCache):
+    """Shares results only among the targets of one plan."""
 
-    Those are the plans of all its deployments and rounds, so a key must have what differs in them.
+    def __init__(self, max_results: int = 256, max_bytes: int = 128 * 1024**2) -> None:
+        self._results = _PlanResults(max_results, max_bytes)
+
+    def _get_scope(self, plan_id: str) -> str:
+        return plan_id
+
+
+class RunCache(_ScopedCache):
+    """Like `PlanCache`, but all deployments and rounds of a local command share their results.
 
     Args:
         is_one_run: This cache ends with the command, whose files don't change meanwhile.
@@ -151,15 +185,12 @@ class RunCache:
         self._results = _RunResults(max_results, max_bytes)
         self._is_one_run = is_one_run
 
-    async def get_or_create[T](
-        self, plan_id: str, key: str, create: Callable[[], Awaitable[T]]
-    ) -> T:
-        scope = "" if self._is_one_run else plan_id
-        return await self._results.get_or_create(f"{scope} {key}", create)
+    def _get_scope(self, plan_id: str) -> str:
+        return "" if self._is_one_run else plan_id
 
 
 def log_cache_counts() -> None:
-    """Log this process's hits and misses by lifetime. Keys can have secrets, so none is logged."""
+    """Log this process's hits and misses by lifetime. No key is logged."""
     for lifetime, misses in sorted(_misses.items()):
         get_log().debug("cache.used", lifetime=lifetime, hits=_hits[lifetime], misses=misses)
 

@@ -296,6 +296,11 @@ class Changes(Frozen):
     directories: frozenset[str]
     paths: frozenset[str]
 
+    @property
+    def key_content(self) -> tuple[Path, Path]:
+        """The checkouts determine the other fields, which can have thousands of paths."""
+        return self.base, self.head
+
     @classmethod
     def from_files(cls, base: Path, head: Path, files: Iterable[str]) -> Self:
         """Return the changes, given the files that differ."""

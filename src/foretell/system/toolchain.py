@@ -23,6 +23,7 @@ from foretell.errors import MachineFailure, ToolUnusable, Unavailable
 from foretell.frozen import Frozen
 from foretell.system import cache_entries
 from foretell.system.cache_errors import explain_write_errors
+from foretell.system.cache_keys import Service
 from foretell.system.isolation.process import Limits, ProcessError, run, search_path
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.quiet import IS_QUIET, get_log
@@ -159,7 +160,7 @@ class _DownloadFailure(NamedTuple):
     reason: str
 
 
-class Toolchain:
+class Toolchain(Service):
     """Finds tools, and downloads each at most once.
 
     A download is announced on standard error, or in the log if `on_server` is set.

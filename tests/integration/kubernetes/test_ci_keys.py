@@ -102,4 +102,4 @@ def test_a_value_that_selects_something_is_a_switch(tmp_path: Path, template: st
     write_files(tmp_path, CHART | {"chart/templates/web.yaml": template})
     chart = Chart("web", tmp_path / "chart", None, read_chart(tmp_path / "chart"))
 
-    assert read_switches(chart, [("stage",), KEY]) == {("stage",)}
+    assert read_switches(chart.files, [("stage",), KEY]) == {("stage",)}

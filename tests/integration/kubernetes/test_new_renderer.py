@@ -46,9 +46,9 @@ async def compile_flags(context: RenderContext, code: bytes, path: str) -> bytes
     """Run the tool with fixed arguments, and without the network or Foretell's environment."""
     tool = await context.tools.toolchain.find(SED)
     limits = Limits(
-        context.config.timeout, memory_bytes=1024**3, output_bytes=1024**2, network=False
+        context.settings.timeout, memory_bytes=1024**3, output_bytes=1024**2, network=False
     )
-    async with context.shared_state.tool_semaphore:
+    async with context.services.shared.tool_semaphore:
         completed = await run([str(tool), "s/ *#.*//"], limits=limits, stdin=code)
 
     if completed.returncode != 0:

@@ -15,7 +15,7 @@ from foretell.errors import AgentUnavailable
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render
 from foretell.kubernetes.source_agents.render import render_source
-from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.system.isolation import process
 from tests.support.everyday.lists import write_deployment, write_inventory, write_manifest
 from tests.support.everyday.plans import Run, Shop
@@ -357,10 +357,10 @@ async def test_an_audited_chart_is_skipped(shop: Shop, monkeypatch: pytest.Monke
     files = make_cluster(make_policy_release("audited", values=AUDIT), make_policy_release("open"))
     releases = set()
 
-    async def record(context: RenderContext, source: ObjectSource) -> Render:
+    async def record(side: WalkSide, source: ObjectSource) -> Render:
         if source.helm_release:
             releases.add(source.title.rpartition("/")[2])
-        return await render_source(context, source)
+        return await render_source(side, source)
 
     monkeypatch.setattr("foretell.kubernetes.source_agents.walk.loop.render_source", record)
     await shop.plan(files, BUMP)

@@ -144,6 +144,10 @@ class Repository:
         return comment.body
 
 
+async def cannot_isolate() -> bool:
+    return False
+
+
 @pytest.fixture
 def repo(real_tool, tmp_path: Path, cache_with_opa, monkeypatch, capfd) -> Iterator[Repository]:
     for name, value in {
@@ -376,9 +380,6 @@ def test_an_apply_cannot_read_the_key_or_the_token(repo: Repository, tmp_path: P
 
 
 def test_without_isolation_plan_and_apply_warn(repo: Repository, monkeypatch) -> None:
-    async def cannot_isolate() -> bool:
-        return False
-
     for module in (plan_environment, approved):
         monkeypatch.setattr(module, "can_isolate", cannot_isolate)
     repo.commit({"infra/main.tf": resource("1")})

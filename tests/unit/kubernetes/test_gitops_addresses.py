@@ -8,8 +8,8 @@ import pytest
 from foretell.errors import NotRenderable
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.allowed_sources import authorize_chart, choose_repository
-from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.remotes import parse_remote
+from foretell.kubernetes.sources.settings import SourceAccess
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.text.urls import parse_url
 
@@ -44,23 +44,23 @@ def test_an_address_has_a_repository_a_directory_and_a_revision(
     ],
 )
 def test_each_spelling_of_a_url_is_the_same_repository(url: str, alias: str) -> None:
-    config = DirectoryConfig.model_validate({"path": ".", "repoAliases": [alias]})
-    assert choose_repository(GitPath(".", url), config, allows_unlisted=False, root=Path()) is None
+    access = SourceAccess(planned_urls=(alias,))
+    assert choose_repository(GitPath(".", url), access, root=Path()) is None
 
 
 def test_git_gets_a_url_that_it_does_not_take_for_a_directory() -> None:
     location = GitPath(".", "git@git.test/a/b", "v1.0.0")
-    url = choose_repository(location, DirectoryConfig(path="."), allows_unlisted=True, root=Path())
+    url = choose_repository(location, SourceAccess(allows_unlisted=True), root=Path())
     assert url == "ssh://git@git.test/a/b"
 
 
 @pytest.mark.parametrize("query", ["", "?key=c4nary-value"])
 def test_a_refused_source_is_named_without_its_query(query: str) -> None:
-    config = DirectoryConfig(path=".")
+    access = SourceAccess()
     url = f"https://a.test/b{query}"
     shown = re.escape("https://a.test/b?***" if query else "https://a.test/b")
 
     with pytest.raises(NotRenderable, match=f"add {shown} to allowedSources"):
-        authorize_chart(ChartReference(parse_url(url), "web", "1"), config, allows_unlisted=False)
+        authorize_chart(ChartReference(parse_url(url), "web", "1"), access)
     with pytest.raises(NotRenderable, match=rf"are in {shown}\. If"):
-        choose_repository(GitPath(".", url), config, allows_unlisted=False, root=Path())
+        choose_repository(GitPath(".", url), access, root=Path())

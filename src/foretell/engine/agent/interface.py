@@ -237,6 +237,11 @@ class AgentTools:
     downloads: RunCache = field(default_factory=lambda: _make_download_cache(is_one_run=False))
     is_one_run: bool = False
 
+    @property
+    def key_content(self) -> AgentSettings:
+        """In a cache key, the tools stand for the trust and the hosts that their settings allow."""
+        return replace(self.settings, declared={})
+
     def for_one_run(self) -> AgentTools:
         """Return the tools of a local command, whose plans all read the same files."""
         return replace(

@@ -47,12 +47,11 @@ from foretell.reasons import Reason
 from foretell.secrets.common_values import is_common_value
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
-from foretell.system.memory_cache import PlanCache, await_both_sides
+from foretell.system.memory_cache import await_both_sides
 from foretell.system.target_secrets import exempt_request_values
 from foretell.text.version_labels import abbreviate_version
 
 BASE_ERROR_PREFIX = "the current side: "
-_MAX_SHARED_DIFF_BYTES = 8 * 1024**2
 UNAFFECTED = Done(
     (KindResult(MANIFEST, current="", proposed="", has_changes=False),),
     is_affected=False,
@@ -69,15 +68,11 @@ class KubernetesAgent[C: BaseModel](Agent):
     Attributes:
         subject: Names the source in messages, as in "the chart renders no objects".
         unknown_current_hint: Advice for the warning that the deployed version is unknown.
-        shares_results: Reuse a result for all targets of a plan whose configs and versions are
-            equal, unless the config reads live state. Set it only if the agent never reads a side's
-            resource or environment, because the cache key doesn't cover them.
     """
 
     config_reader: ConfigReader[C]
     subject: str
     unknown_current_hint = UNKNOWN_BASE_HINT
-    shares_results = False
 
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
@@ -85,7 +80,6 @@ class KubernetesAgent[C: BaseModel](Agent):
         if self.unrecorded_keys is None and not self.connection_keys:
             self.unrecorded_keys = frozenset()  # it gets only placeholders, and no credential
         self.checkouts = CheckoutProvider(tools.settings, is_one_run=tools.is_one_run)
-        self._diffs = PlanCache(max_bytes=_MAX_SHARED_DIFF_BYTES)
 
     @abstractmethod
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
@@ -183,13 +177,7 @@ class KubernetesAgent[C: BaseModel](Agent):
         sides = await self._configure_sides(context)
 
         sides.phases.begin("render")
-        configs = (side.config.model_dump(exclude_none=True) for side in sides)
-        if self.shares_results and not any(map(self.reads_live_state, configs)):
-            diff = await self._diffs.get_or_create(
-                context.plan_id, sides.digest(), lambda: self._diff_or_report_unknown(sides)
-            )
-        else:
-            diff = await self._diff_or_report_unknown(sides)
+        diff = await self._diff_or_report_unknown(sides)
         diff = require_proof_of_no_changes(_fail_on_new_errors(diff))
         return replace(diff, phases=sides.phases.list_phases())
 
@@ -257,7 +245,10 @@ class ManifestAgent[C: BaseModel](KubernetesAgent[C]):
             self.subject,
             unknown_current_hint=self.unknown_current_hint,
         )
-        return await compare_target(self.tools, current, proposed, diff_config, context=context)
+        compares_revisions = context.mode is ComparisonMode.REVISIONS
+        return await compare_target(
+            self.tools, current, proposed, diff_config, compares_revisions=compares_revisions
+        )
 
     async def _render_base(
         self, base: ConfiguredSide[C] | None, head: ConfiguredSide[C] | None

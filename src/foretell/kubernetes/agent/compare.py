@@ -16,7 +16,7 @@ from functools import partial
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import replace
-from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests, make_cache_key
+from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests
 from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.diff import (
     CompareOptions,
@@ -34,8 +34,6 @@ from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.objects.identity import format_title
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import Key, derive_key_with_id
-from foretell.model.inputs.context import ComparisonMode
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
@@ -47,7 +45,7 @@ UNKNOWN_BASE_NOTE = "the deployed version is unknown, so all objects show as add
 
 
 class _UnreadableRender(AgentRejected):
-    """A render is invalid. The message has its name, so targets can't share this error."""
+    """A render is invalid. The message needs its name, which the cached comparison doesn't get."""
 
 
 async def compare_target(
@@ -56,14 +54,14 @@ async def compare_target(
     head: Manifests | None,
     diff_config: DiffConfig,
     *,
-    context: DispatchContext,
+    compares_revisions: bool,
 ) -> Done:
     """Return the result of `compare_manifests` as an outcome, with a note if a side is missing."""
     diff = await compare_manifests(tools, base, head, diff_config)
     diagnostics = diff.diagnostics
     if base and head is None and are_all_deleted(diff.result.resources):
         diagnostics = (Diagnostic.note(TARGET_REMOVED_NOTE), *diagnostics)
-    if base is None and context.mode is ComparisonMode.REVISIONS:
+    if base is None and compares_revisions:
         diagnostics = (*diagnostics, Diagnostic.note(TARGET_ADDED_NOTE))
     elif base is None:
         detail = f"{UNKNOWN_BASE_NOTE}: {diff_config.unknown_current_hint}"
@@ -84,12 +82,12 @@ async def compare_manifests(
 
     Raises AgentRejected if a side isn't valid Kubernetes YAML.
     """
-    compute = partial(_diff_and_add_findings, tools, current, proposed, diff_config)
+    compute = partial(_diff_and_add_findings, is_same_render=current is proposed)
     if diff_config.use_cache:
         with suppress(_UnreadableRender):
-            key = make_cache_key(current, proposed, diff_config)
-            return await tools.derived.get_or_create(key, compute)
-    return await compute()
+            base, head = (side and replace(side, name="") for side in (current, proposed))
+            return await tools.derived.call(compute, tools, base, head, diff_config)
+    return await compute(tools, current, proposed, diff_config)
 
 
 async def _diff_and_add_findings(
@@ -97,6 +95,8 @@ async def _diff_and_add_findings(
     base: Manifests | None,
     head: Manifests | None,
     diff_config: DiffConfig,
+    *,
+    is_same_render: bool,
 ) -> ManifestDiff:
     diff = await tools.isolation.run(
         compare_renders,
@@ -104,7 +104,7 @@ async def _diff_and_add_findings(
         head,
         diff_config,
         hmac_key=derive_key_with_id(tools.secret_key, "content"),
-        is_same_render=base is head,  # the sandbox gets copies, so test the identity here
+        is_same_render=is_same_render,
     )
     result = diff.result
     if not (diff_config.has_findings and result.unmasked):

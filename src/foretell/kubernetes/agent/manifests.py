@@ -2,22 +2,18 @@
 
 A target's current and proposed sides each render to `Manifests`. A simple agent needs only
 `Manifests(text)`: the other fields refine the comparison.
-
-Results are cached by `make_cache_key`, which must cover each field that affects them.
 """
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from foretell.frozen import Frozen, asdict, replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
 from foretell.kubernetes.deployers.helm_objects import remove_objects
 from foretell.kubernetes.deployers.releases import ReleaseObjects
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.objects.identity import Identity
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.digest import digest
 from foretell.model.inputs.inventory import CompareSettings
 from foretell.model.results.result import Kind, KindResult
 from foretell.prose import ObjectKey
@@ -36,7 +32,6 @@ class Manifests:
             checked": fields that are random on the other side then count as random here.
         namespace: The namespace of the objects that name none.
         name: Identifies the render in errors.
-        cache_key: Identifies the content, which is hashed if this is "".
         values: The renderer's input, such as Helm values. Its secrets are masked in `text`.
         related: Other objects of the same target. Their secrets are masked in `text`.
         releases: The tools that deploy the objects. They decide, for example, whether a removed
@@ -55,7 +50,6 @@ class Manifests:
     second_render: str | None = field(default=None, repr=False)
     namespace: str = ""
     name: str = ""
-    cache_key: str = ""
     values: Any = field(default=None, repr=False)
     related: str = field(default="", repr=False)
     releases: tuple[ReleaseObjects, ...] = ()
@@ -71,14 +65,6 @@ class Manifests:
     def has_random_values(self) -> bool:
         """Whether the input was rendered twice, with different results."""
         return self.second_render is not None and self.second_render != self.text
-
-    def digest(self) -> str:
-        """Return a cache key for the render, valid in this process."""
-        if self.cache_key:
-            return digest("manifests", self.cache_key, repr(self.releases), self.variants)
-        content = self.text, self.second_render, self.values, self.related, self.variants
-        deployers = encode((self.releases, self.deleted_scopes, sorted(self.implicit_namespaces)))
-        return digest("manifests", *content, deployers, self.is_partial, self.locations)
 
     def without(self, keys: Collection[ObjectKey]) -> Manifests:
         """Leave objects out of the diff, but keep them for masking and for policy rules."""
@@ -139,22 +125,3 @@ class ManifestDiff(Frozen):
 
     result: KindResult
     diagnostics: tuple[Diagnostic, ...] = ()
-
-
-def make_cache_key(base: Manifests | None, head: Manifests | None, diff_config: DiffConfig) -> str:
-    """Return a key that is equal for comparisons with the same result."""
-    return digest(
-        "manifest-diff",
-        [None if side is None else (side.digest(), side.namespace) for side in (base, head)],
-        base is head,
-        head.kube_version if head else "",
-        sorted(diff_config.placeholders),
-        sorted(diff_config.without_context),
-        sorted(diff_config.unrendered_inputs),
-        sorted(diff_config.always_masked),
-        sorted(diff_config.hashed_inputs),
-        diff_config.related,
-        diff_config.outside_git,
-        asdict(diff_config.settings),
-        (diff_config.subject, diff_config.kind, diff_config.has_findings, diff_config.lacks_values),
-    )

@@ -11,14 +11,11 @@ from functools import cached_property
 
 from pydantic import BaseModel
 
-from foretell.frozen import replace
 from foretell.inventory.secrets import MaskedSecret
-from foretell.kubernetes.inputs import encode
-from foretell.model.digest import digest
 from foretell.model.inputs.context import ComparisonMode, Side
 from foretell.model.inputs.dispatch import DispatchContext
-from foretell.model.plan import InvocationId
 from foretell.model.sides import Sides
+from foretell.system.cache_keys import encode
 from foretell.system.clock import PhaseTimer
 from foretell.text.nested import find_strings
 
@@ -53,7 +50,7 @@ class ConfiguredSides[C: BaseModel](Sides[ConfiguredSide[C]]):
         """Whether both sides exist and have equal configs. It's always False with `--all`."""
         if self.base is None or self.head is None or self.dispatch.plans_all:
             return False
-        return encode(self.base.config.model_dump()) == encode(self.head.config.model_dump())
+        return encode(self.base.config) == encode(self.head.config)
 
     @cached_property
     def placeholders(self) -> frozenset[str]:
@@ -70,33 +67,3 @@ class ConfiguredSides[C: BaseModel](Sides[ConfiguredSide[C]]):
             return None
         configs = [side.config.model_dump() for side in self]
         return tuple(sorted({text.strip() for text in find_strings(configs)}))
-
-    def digest(self) -> str:
-        """Return a cache key for all of an agent's inputs, except for the target's identity."""
-        hints = self.dispatch.hints
-        shared_dispatch = replace(
-            self.dispatch,
-            hints=replace(hints, cluster_peers=()),  # hundreds of them are slow to encode
-            current=None,
-            proposed=None,
-            attempt=0,
-            base_identities=(),
-            invocation_id=InvocationId(""),
-        )
-        sides = [_list_inputs(side) if side else None for side in (self.base, self.head)]
-        return digest("inputs", hints.cluster_key, encode([shared_dispatch, sides]))
-
-
-def _list_inputs[C: BaseModel](side: ConfiguredSide[C]) -> list[object]:
-    """Return a side's part of the cache key. Add each field of `Side` that an agent reads."""
-    return [
-        side.config.model_dump(),
-        sorted({*side.credentials, *side.placeholders}),
-        side.raw.version,
-        side.raw.checkout,
-        side.raw.clusters,
-        side.raw.deployment,
-        side.raw.agent_config.get("revision"),
-        side.raw.is_merge_base,
-        side.raw.guesses,
-    ]

@@ -23,6 +23,7 @@ from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.pointers import blame_placeholders
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
+from foretell.kubernetes.sources.settings import RenderSettings
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoSource, GoTemplateJob, RemoteChart
 from foretell.kubernetes.sources.step_runner import record_step, run_step
 from foretell.reasons import Reason
@@ -55,7 +56,7 @@ class ApplicationRenderer(Renderer[ArgoSource]):
         if isinstance(source.location, RemoteChart):
             inputs = Inputs(has_remote_charts=True)
         elif inspector.is_local(source.location):
-            with_plugins = _add_plugins(inspector.context, source)
+            with_plugins = _add_plugins(inspector.context.settings, source)
             recorded = await record_step(
                 inspector, resolve_without_documents, with_plugins, may_fetch=False
             )
@@ -78,7 +79,7 @@ class ApplicationRenderer(Renderer[ArgoSource]):
         return inputs
 
     async def render(self, context: RenderContext, source: ArgoSource) -> RenderResult:
-        resolved = await run_step(context, resolve_source, _add_plugins(context, source))
+        resolved = await run_step(context, resolve_source, _add_plugins(context.settings, source))
 
         output = RenderResult(resolved.documents, problems=resolved.problems)
         for tool_source in resolved.tool_sources:
@@ -95,16 +96,16 @@ class ApplicationRenderer(Renderer[ArgoSource]):
         return output
 
 
-def _add_plugins(context: RenderContext, source: ArgoSource) -> ArgoSource:
+def _add_plugins(settings: RenderSettings, source: ArgoSource) -> ArgoSource:
     """Attach the configured substitutes for plug-ins, and the variables that only plug-ins get."""
-    config = context.config
     # `my-plugin: helm` is short for `my-plugin: {helm: {}}`.
     plugins: dict[str, Any] = {
-        name: {tool: {}} if isinstance(tool, str) else tool for name, tool in config.plugins.items()
+        name: {tool: {}} if isinstance(tool, str) else tool
+        for name, tool in settings.plugins.items()
     }
     variables = {
-        "KUBE_VERSION": (config.kube_version or "").removeprefix("v"),
-        "KUBE_API_VERSIONS": ",".join(config.api_versions),
+        "KUBE_VERSION": (settings.kube_version or "").removeprefix("v"),
+        "KUBE_API_VERSIONS": ",".join(settings.api_versions),
     }
     return replace(source, plugins=plugins, plugin_variables=variables)
 

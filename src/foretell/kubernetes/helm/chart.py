@@ -1,23 +1,23 @@
 """Open a chart in a repository, and add its missing dependencies so that helm can render it."""
 
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
 from foretell.kubernetes.helm.cache import store_chart
-from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
+from foretell.kubernetes.helm.chart_info import ChartFiles, ChartInfo, read_chart
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.helm.dependencies import (
     PulledCharts,
     add_dependencies,
     find_dependencies_to_pull,
 )
+from foretell.kubernetes.helm.files.metadata import Dependency
 from foretell.kubernetes.helm.outdated_copies import describe_outdated_copies
 from foretell.kubernetes.helm.pointers import ChartPointers, replace_pointers
-from foretell.kubernetes.inputs import encode
-from foretell.model.digest import digest
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import RunCache
@@ -48,6 +48,10 @@ class Chart(Frozen):
     may_deploy_other_dependencies: bool = False
     pointers: ChartPointers = ChartPointers()
 
+    @property
+    def files(self) -> ChartFiles:
+        return ChartFiles(self.path, self.info)
+
 
 class ChartLoader(Frozen):
     """Opens the charts of a checkout, each once per run. `results` is shared between loaders.
@@ -68,10 +72,8 @@ class ChartLoader(Frozen):
         """Return the chart at `tree`, after pulling its remote dependencies if that is allowed."""
         pulled: PulledCharts = {}
         if self.pulls_dependencies:
-            references = await self.results.get_or_create(
-                self.plan_id,
-                digest("chart-dependencies", encode(tree)),
-                lambda: self.isolation.run(find_dependencies_to_pull, tree),
+            references = await self.results.call(
+                self.plan_id, self.isolation.run, find_dependencies_to_pull, tree
             )
             # Call `pull` each time: it checks that this target may use the dependency.
             pulled = {
@@ -79,22 +81,33 @@ class ChartLoader(Frozen):
                 for dependency, reference in references.items()
             }
 
-        archives = [str(path) for path in pulled.values()]
-        chart = await self.results.get_or_create(
-            self.plan_id,
-            digest("open-chart", encode(tree), archives),
-            lambda: self._open_with_dependencies(tree, pulled),
+        open_complete = partial(
+            _open_with_dependencies,
+            self.checkouts,
+            self.isolation,
+            tree,
+            cache=self.cache,
+            pulled=[*pulled.items()],
         )
+        chart = await self.results.call(self.plan_id, open_complete)
         if chart.path.parent == self.cache:  # a copy with the dependencies, which may be evicted
             try:
                 os.utime(chart.path)  # marks it as recently used
             except FileNotFoundError:
-                return await self._open_with_dependencies(tree, pulled)
+                return await open_complete()
         return chart
 
-    async def _open_with_dependencies(self, tree: CheckoutTree, pulled: PulledCharts) -> Chart:
-        await self.checkouts.cache_limit.evict_if_full()
-        return await self.isolation.run(open_chart, tree, self.cache, pulled)
+
+async def _open_with_dependencies(
+    checkouts: CheckoutProvider,
+    isolation: Isolation,
+    tree: CheckoutTree,
+    *,
+    cache: Path,
+    pulled: Sequence[tuple[Dependency, Path]],
+) -> Chart:
+    await checkouts.cache_limit.evict_if_full()
+    return await isolation.run(open_chart, tree, cache, dict(pulled))
 
 
 def open_chart(tree: CheckoutTree, cache: Path, pulled: PulledCharts) -> Chart:

@@ -83,6 +83,10 @@ class ChartInfo(Frozen):
     has_pointers: bool
 
     @property
+    def key_content(self) -> str:
+        return self.content_digest
+
+    @property
     def uses_lookup(self) -> bool:
         """Whether a template reads objects from the cluster."""
         return TemplateFeature.LOOKUP in self.features
@@ -96,6 +100,17 @@ class ChartInfo(Frozen):
     def missing_dependencies(self) -> tuple[Dependency, ...]:
         """Return the dependencies that are not in `charts/`."""
         return _select_missing(self.dependencies, self.vendored_names)
+
+
+class ChartFiles(Frozen):
+    """A copy of a chart, for a cached step to which any equal copy is as good."""
+
+    path: Path
+    info: ChartInfo
+
+    @property
+    def key_content(self) -> ChartInfo:
+        return self.info
 
 
 class _LoadedChart(NamedTuple):

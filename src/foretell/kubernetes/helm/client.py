@@ -57,7 +57,7 @@ async def get_helm(tools: AgentTools) -> HelmBinary:
     path = await tools.toolchain.find(HELM)
     if version := tools.toolchain.get_pinned_version(path):
         return HelmBinary(path, version)  # `helm version` takes as long as a small render
-    return await tools.facts.get_or_create(f"helm:{path}", lambda: inspect_helm(path))
+    return await tools.facts.call(inspect_helm, path)
 
 
 async def inspect_helm(path: Path) -> HelmBinary:

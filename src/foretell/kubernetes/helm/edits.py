@@ -19,8 +19,8 @@ from foretell.kubernetes.helm.fingerprint import is_template_or_data
 from foretell.kubernetes.helm.templates.actions import remove_comments
 from foretell.kubernetes.helm.templates.features import CLUSTER_READS
 from foretell.kubernetes.helm.value_uses import HELPER_START, MANIFEST_TEMPLATE
-from foretell.kubernetes.inputs import encode
 from foretell.model.sides import Sides
+from foretell.system.cache_keys import encode
 from foretell.system.tree import safe_join
 from foretell.text.paths import is_yaml_name, join, list_parents
 from foretell.text.yaml import load_documents

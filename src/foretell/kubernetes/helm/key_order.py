@@ -15,10 +15,10 @@ goes for other calls with few possible results, such as the `shuffle` in Bitnami
 """
 
 from collections.abc import Mapping
-from pathlib import Path
 from uuid import uuid4
 
 from foretell.frozen import Frozen, NoRepr
+from foretell.kubernetes.helm.chart_info import ChartFiles
 from foretell.kubernetes.helm.files.archives import pack_chart, read_loaded_files
 from foretell.kubernetes.helm.templates.actions import (
     MAP_FUNCTIONS,
@@ -46,12 +46,12 @@ class KeyOrderCopies(Frozen):
     guarded: NoRepr[bytes | None] = None
 
 
-def pack_with_sorted_keys(chart: Path) -> KeyOrderCopies:
+def pack_with_sorted_keys(chart: ChartFiles) -> KeyOrderCopies:
     """Return the copies as packed charts, without schemas. `read_chart` must have accepted it.
 
     Return no copies if the chart has calls that can't be edited, such as those in a text for `tpl`.
     """
-    files = read_loaded_files(chart)
+    files = read_loaded_files(chart.path)
     templates = {}
     for name, content in files.items():
         if may_repeat_random_values(name, content):

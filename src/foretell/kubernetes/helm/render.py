@@ -43,8 +43,8 @@ from foretell.kubernetes.helm.templates.features import TemplateFeature, values_
 from foretell.kubernetes.helm.values import encode_values
 from foretell.kubernetes.helm.version_metadata import pack_with_version
 from foretell.model.digest import digest
-from foretell.model.inputs.inventory import CompareSettings
-from foretell.secrets.names import get_name_patterns
+from foretell.secrets.names import SecretNames
+from foretell.system.cache_keys import Service
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.known_versions import HELM, parse_version
@@ -103,7 +103,7 @@ class _Run(Frozen):
     revision: int
 
 
-class HelmRunner:
+class HelmRunner(Service):
     """Runs `helm template`, with at most one process per core. `run_count` counts all runs."""
 
     def __init__(self) -> None:
@@ -160,13 +160,13 @@ class HelmRunner:
     ) -> HelmOutput:
         """Render a copy of the chart with another version. Releases of one chart share the copy."""
         chart = inputs.chart
-        content_digest = digest("with-version", chart.info.content_digest, version)
-        archive = await tools.derived.get_or_create(
-            content_digest, lambda: tools.isolation.run(pack_with_version, chart.path, version)
+        archive = await tools.derived.call(
+            tools.isolation.run, pack_with_version, chart.files, version
         )
 
         with _write_archive(archive) as path:
             # The copies for the orders of keys are cached by this digest.
+            content_digest = digest("with-version", chart.info.content_digest, version)
             info = replace(chart.info, content_digest=content_digest)
             copy = replace(chart, path=path, info=info)
             return await self.template(
@@ -194,10 +194,7 @@ class HelmRunner:
     async def _render_key_orders(self, tools: AgentTools, run: _Run) -> list[str]:
         """Render with each order of map keys that may matter. Return [] if not applicable."""
         chart = run.inputs.chart
-        copies = await tools.derived.get_or_create(
-            digest("sorted-keys", chart.info.content_digest),
-            lambda: tools.isolation.run(pack_with_sorted_keys, chart.path),
-        )
+        copies = await tools.derived.call(tools.isolation.run, pack_with_sorted_keys, chart.files)
 
         # A release that fails the guard in one cluster probably fails it in all others too.
         release = chart.info.content_digest, run.inputs.release_name
@@ -327,7 +324,7 @@ def _choose_second_render(first_render: str, candidates: Sequence[str]) -> str:
 
 
 async def make_chart_error(
-    tools: AgentTools, error: AgentRejected, inputs: HelmInputs, compare: CompareSettings
+    tools: AgentTools, error: AgentRejected, inputs: HelmInputs, secret_names: SecretNames
 ) -> ChartError:
     """Return an error of `HelmRunner.template` with its secrets masked, and its likely cause."""
     unmasked = error.message
@@ -339,7 +336,7 @@ async def make_chart_error(
         mask_quoted_secrets,
         mask_integers(unmasked, inputs.secret_integers),
         inputs.values_to_mask,
-        get_name_patterns(compare),
+        secret_names,
         object_names=[inputs.release_name, inputs.namespace, *re.split("[/ ]", inputs.chart.name)],
     )
 

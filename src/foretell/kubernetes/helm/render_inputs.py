@@ -6,9 +6,9 @@ from datetime import timedelta
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.frozen import Frozen, NoRepr
+from foretell.frozen import Frozen, NoRepr, get_fields
 from foretell.kubernetes.helm.chart import Chart
-from foretell.kubernetes.helm.client import RENDER_TIMEOUT, HelmBinary
+from foretell.kubernetes.helm.client import RENDER_TIMEOUT
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.templates.apis import list_built_in_apis
 from foretell.kubernetes.helm.templates.features import TemplateFeature, values_to_search_text
@@ -21,7 +21,6 @@ from foretell.kubernetes.helm.values import (
 )
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.lfs import ReplacedPointer, reject_pointer
-from foretell.model.digest import digest
 from foretell.model.inputs.config_merge import merge_config
 from foretell.reasons import Reason
 from foretell.system.tree import safe_join
@@ -32,7 +31,7 @@ _RELEASE_STATE_IN_VALUE = re.compile(r"(?:IsUpgrade|IsInstall|\.Revision)\b")
 
 
 class HelmInputs(Frozen):
-    """Everything that a render depends on. A field that affects the output belongs in `digest`.
+    """Everything that a render depends on.
 
     Attributes:
         api_versions: The cluster's APIs, as the user has configured them.
@@ -93,16 +92,10 @@ class HelmInputs(Frozen):
             self.chart_version,
         )
 
-    def digest(self, binary: HelmBinary) -> str:
-        """Return the render's cache key. It covers all fields that affect the output."""
-        return digest(
-            "helm-render",
-            binary.version,
-            self.chart.info.content_digest,
-            self.values,
-            self.integers,
-            self.settings,
-        )
+    @property
+    def key_content(self) -> dict[str, Any]:
+        """All fields, but only the chart's content, so that the base and the head share a run."""
+        return get_fields(self) | {"chart": self.chart.files}
 
     def reads_chart_version(self) -> bool:
         """Return whether the chart, or a value for `tpl`, may read `.Chart.Version`."""

@@ -20,7 +20,7 @@ from itertools import product
 from typing import Any
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.chart_info import ChartFiles
 from foretell.kubernetes.helm.files.archives import read_loaded_files
 from foretell.kubernetes.helm.files.metadata import read_definitions
 from foretell.kubernetes.helm.templates.actions import ACTION, remove_comments
@@ -57,7 +57,7 @@ class _Use(Frozen):
     passes_on: bool
 
 
-def read_switches(chart: Chart, paths: Sequence[ValuePath]) -> set[ValuePath]:
+def read_switches(chart: ChartFiles, paths: Sequence[ValuePath]) -> set[ValuePath]:
     """Read a chart's files, and return the switches among the values."""
     return ChartTemplates(read_loaded_files(chart.path)).find_switches(paths, chart.info.values)
 

@@ -7,9 +7,9 @@ that prints a hash of the result.
 """
 
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 
 from foretell.frozen import Frozen, NoRepr
+from foretell.kubernetes.helm.chart_info import ChartFiles
 from foretell.kubernetes.helm.files.archives import pack_chart, read_loaded_files
 from foretell.kubernetes.helm.files.data_files import select_readable_files
 from foretell.kubernetes.helm.files.metadata import METADATA_FILES, find_chart_directory
@@ -36,9 +36,9 @@ class ChartParts(Frozen):
     read_data_digest: str
 
 
-def split_chart(path: Path) -> ChartParts:
+def split_chart(chart: ChartFiles) -> ChartParts:
     """Read a directory or a packed chart. Raises AgentRejected if it's invalid or too large."""
-    files = read_loaded_files(path)
+    files = read_loaded_files(chart.path)
     names = {file: file.removeprefix(find_chart_directory(file)) for file in files}
     merged = {file: files[file] for file in sorted(files) if names[file] in METADATA_FILES}
     others = {file for file in files if names[file] != _DEFAULTS}

@@ -10,34 +10,36 @@ change. helmfile then always runs, and each new use of a value that a plan can't
 import asyncio
 import os
 from collections.abc import Collection, Sequence
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
+from foretell.kubernetes.agent.sides import ConfiguredSide
 from foretell.kubernetes.helm.values import merge_values, nest_value
 from foretell.kubernetes.helmfile.build import build_helmfile
 from foretell.kubernetes.helmfile.config import HELMFILE_KEYS, HelmfileConfig, read_stated_inputs
 from foretell.kubernetes.helmfile.inputs import add_named_inputs
 from foretell.kubernetes.helmfile.releases import NO_RELEASE, ReleaseSet, UnevaluatedStep
 from foretell.kubernetes.helmfile.sources import HelmfileSources
+from foretell.kubernetes.helmfile.stated_inputs import StatedInputs
 from foretell.kubernetes.helmfile.translate import read_releases
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode
-from foretell.kubernetes.source_agents.agent import OpenSide
+from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.source_agents.diagnostics.missing_values import describe_borrowed_keys
 from foretell.kubernetes.source_agents.directory_agent import DirectoryAgent
 from foretell.kubernetes.source_agents.pairs import ObjectSource
+from foretell.kubernetes.source_agents.target import OpenSide, OpenTarget
 from foretell.kubernetes.source_agents.walk.word_search import may_deploy_files
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import format_placeholder
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.digest import digest
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
-from foretell.secrets.names import get_name_patterns
+from foretell.secrets.names import SecretNames
+from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.reads import Changes
 from foretell.system.tool_log import explain_tools
 from foretell.text.wording import join_names
@@ -63,7 +65,7 @@ class HelmfileAgent(DirectoryAgent):
         super().__init__(tools)
         self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
 
-    async def open_side(self, side: ConfiguredSide[DirectoryConfig]) -> OpenSide:
+    async def open_side(self, side: ConfiguredSide[DirectoryConfig]) -> OpenSide[DirectoryConfig]:
         """Check out the helmfile. Raises AgentRejected if a variable refers to a secret."""
         for name, value in (read_stated_inputs(side.config).variables or {}).items():
             if any(placeholder in value for placeholder in side.placeholders):
@@ -73,36 +75,32 @@ class HelmfileAgent(DirectoryAgent):
                 )
         return await super().open_side(side)
 
-    async def is_untouched(
-        self, sides: ConfiguredSides[DirectoryConfig], opened: Sides[OpenSide], finder: InputFinder
-    ) -> bool:
+    async def is_untouched(self, target: OpenTarget[DirectoryConfig], finder: InputFinder) -> bool:
         """A mandatory rule needs helmfile's own answer, because a template can compute any path."""
-        may_skip = sides.have_same_config and not sides.dispatch.has_mandatory_rules
-        return may_skip and await _is_untouched(finder, opened)
+        may_skip = target.has_same_config and not target.walk.has_mandatory_rules
+        return may_skip and await _is_untouched(finder, target.sides)
 
     async def list_sources(
-        self,
-        sides: ConfiguredSides[DirectoryConfig],
-        opened: Sides[OpenSide],
-        finder: InputFinder | None,
+        self, target: OpenTarget[DirectoryConfig], finder: InputFinder | None
     ) -> Sides[Sequence[ObjectSource]]:
         """Return the sources of each revision."""
-        is_strict = sides.dispatch.has_mandatory_rules
+        opened = target.sides
+        is_strict = target.walk.has_mandatory_rules
         reason = "a mandatory rule applies" if is_strict else "the change may affect it"
         with explain_tools(f"to list the releases of the helmfile, because {reason}"):
             computed = await self._compute_sides(opened, finder, is_strict=is_strict)
-            borrowed = await self._select_borrowed(sides, opened, computed)
+            borrowed = await self._select_borrowed(target, computed)
             if borrowed:
                 opened = replace(opened, head=_add_placeholders(opened.head_or_base, borrowed))
                 computed = await self._compute_sides(opened, finder, is_strict=is_strict)
         # A pull request can't vouch for its own variables.
-        known = read_stated_inputs(sides.base_or_head.config).variables
-        states_variables = read_stated_inputs(sides.head_or_base.config).variables is not None
+        known = read_stated_inputs(opened.base_or_head.config).variables
+        states_variables = read_stated_inputs(opened.head_or_base.config).variables is not None
         if known is None and states_variables and computed.base and computed.head:
             features = computed.base.features | computed.head.features
             computed = replace(computed, head=replace(computed.head, features=features))
         # A new helmfile can have an entry on the target branch too, through a pattern.
-        is_vouched = sides.base or sides.dispatch.hints.has_trusted_inventory
+        is_vouched = opened.base or target.has_trusted_inventory
         vouched = known if known and is_vouched else ()
         release_sets, notes = _reconcile(computed, vouched, is_strict=is_strict)
         if borrowed:
@@ -127,10 +125,7 @@ class HelmfileAgent(DirectoryAgent):
         )
 
     async def _select_borrowed(
-        self,
-        sides: ConfiguredSides[DirectoryConfig],
-        opened: Sides[OpenSide],
-        computed: Sides[ReleaseSet],
+        self, target: OpenTarget[DirectoryConfig], computed: Sides[ReleaseSet]
     ) -> list[str]:
         """Return the keys that the entry may borrow, and without which only the head fails.
 
@@ -141,10 +136,10 @@ class HelmfileAgent(DirectoryAgent):
             return []
 
         async def lacks_value(keys: Sequence[str]) -> bool:
-            side = _add_placeholders(opened.head_or_base, keys)
+            side = _add_placeholders(target.sides.head_or_base, keys)
             return (await self._compute_side(side, tries_variables=False)).lacks_state_value
 
-        keys = list(sides.dispatch.side.guesses.borrowed_placeholders)
+        keys = list(target.borrowed_placeholders)
         if not keys or await lacks_value(keys):
             return []
         for key in tuple(keys):
@@ -154,7 +149,11 @@ class HelmfileAgent(DirectoryAgent):
         return keys
 
     async def _compute_sides(
-        self, opened: Sides[OpenSide], finder: InputFinder | None, *, is_strict: bool
+        self,
+        opened: Sides[OpenSide[DirectoryConfig]],
+        finder: InputFinder | None,
+        *,
+        is_strict: bool,
     ) -> Sides[ReleaseSet]:
         """Return the releases of each revision. Run helmfile once if that suffices."""
         compute = partial(self._compute_side, tries_variables=is_strict)
@@ -162,61 +161,72 @@ class HelmfileAgent(DirectoryAgent):
             return await opened.map_async(compute)
 
         head_releases = await compute(opened.head)
-        if finder and opened.base.context.config == opened.head.context.config:
+        if finder and opened.base.config == opened.head.config:
             read_files = head_releases.opened
             if await asyncio.to_thread(_edits_only_other_files, finder.changes, read_files):
                 return Sides(head_releases, head_releases)
         return Sides(await compute(opened.base), head_releases)
 
-    async def _compute_side(self, side: OpenSide, *, tries_variables: bool) -> ReleaseSet:
+    async def _compute_side(
+        self, side: OpenSide[DirectoryConfig], *, tries_variables: bool
+    ) -> ReleaseSet:
         """Evaluate a helmfile once per run, although it's both a target and a peer of others."""
-        config = side.context.config
-        checkout = side.checkout
-        stated = read_stated_inputs(config)
-        secret_names = get_name_patterns(side.context.compare)
+        context = side.walked.context
+        return await self.tools.run_cache.call(
+            context.services.plan_id,
+            self._evaluate,
+            side.checkout,
+            read_stated_inputs(side.config),
+            namespace=side.config.namespace,
+            timeout=context.settings.timeout,
+            secret_names=context.settings.secret_names,
+            tries_variables=tries_variables,
+        )
 
-        async def evaluate() -> ReleaseSet:
-            async with self._semaphore:
-                build = await build_helmfile(
-                    self.tools,
-                    checkout,
-                    inputs=stated,
-                    timeout=config.timeout,
-                    tries_variables=tries_variables,
-                    secret_names=secret_names,
-                )
-            return await self.tools.isolation.run(
-                read_releases,
-                build,
+    async def _evaluate(
+        self,
+        checkout: CheckoutTree,
+        stated: StatedInputs,
+        *,
+        namespace: str,
+        timeout: timedelta,
+        secret_names: SecretNames,
+        tries_variables: bool,
+    ) -> ReleaseSet:
+        async with self._semaphore:
+            build = await build_helmfile(
+                self.tools,
                 checkout,
-                stated,
-                namespace=config.namespace,
+                inputs=stated,
+                timeout=timeout,
+                tries_variables=tries_variables,
+                secret_names=secret_names,
             )
-
-        settings = config.namespace, config.timeout, secret_names
-        inputs = encode((checkout.root, checkout.path, settings, stated, tries_variables))
-        key = digest("helmfile", inputs)
-        return await self.tools.run_cache.get_or_create(side.context.plan_id, key, evaluate)
+        return await self.tools.isolation.run(
+            read_releases, build, checkout, stated, namespace=namespace
+        )
 
 
-def _add_placeholders(side: OpenSide, keys: Sequence[str]) -> OpenSide:
+def _add_placeholders(
+    side: OpenSide[DirectoryConfig], keys: Sequence[str]
+) -> OpenSide[DirectoryConfig]:
     """Return the side with a placeholder for each state value, such as `image.tag`."""
-    config = side.context.config
+    config = side.config
     values = dict(read_stated_inputs(config).values)
     for path in (key.split(".") for key in keys):
         values = merge_values(values, nest_value(path, format_placeholder(path)))
     config = config.model_copy(update={"values": values})
-    return replace(side, context=replace(side.context, config=config))
+    return replace(side, config=config)
 
 
-async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:
+async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide[DirectoryConfig]]) -> bool:
     """Return whether no changed file is near enough for the helmfile or its releases to read."""
 
-    async def find_inputs(side: OpenSide) -> Inputs:
+    async def find_inputs(side: OpenSide[DirectoryConfig]) -> Inputs:
         inputs, _ = await finder.run(side.checkout.root, add_named_inputs, side.checkout.path)
         return inputs | await finder.find_files(side.checkout.root, state_files)
 
-    state_files = read_stated_inputs(opened.head_or_base.context.config).values_files
+    state_files = read_stated_inputs(opened.head_or_base.config).values_files
     if any(file.endswith(".gotmpl") for file in state_files):
         return False  # it may read any other file
 

@@ -55,7 +55,6 @@ from foretell.kubernetes.helmfile.values_files import (
     embed_values,
     wrap_templates,
 )
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.pointers import replace_pointer
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -64,6 +63,7 @@ from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.system import known_versions
+from foretell.system.cache_keys import encode
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.isolation.landlock import ELF_MAGIC, OpenedFiles, can_confine
 from foretell.system.isolation.process import CompletedProcess

@@ -148,20 +148,20 @@ async def read_version(tools: AgentTools, helmfile: Path) -> Version:
     """Return helmfile's version, or () if it prints none."""
     if pinned := tools.toolchain.get_pinned_version(helmfile):
         return parse_version(pinned)
+    return await tools.facts.call(_ask_version, helmfile)
 
-    async def ask() -> Version:
-        limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
-        completed = await run(
-            [str(helmfile), "--version"],
-            limits=limits,
-            env=make_go_memory_env(),
-            name="helmfile version",
-        )
-        version = parse_version(completed.stdout.decode(errors="replace"))
-        HELMFILE.log_if_newer(version)
-        return version
 
-    return await tools.facts.get_or_create(f"helmfile:{helmfile}", ask)
+async def _ask_version(helmfile: Path) -> Version:
+    limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
+    completed = await run(
+        [str(helmfile), "--version"],
+        limits=limits,
+        env=make_go_memory_env(),
+        name="helmfile version",
+    )
+    version = parse_version(completed.stdout.decode(errors="replace"))
+    HELMFILE.log_if_newer(version)
+    return version
 
 
 async def find_binary(tools: AgentTools, tool: ExternalTool) -> Path:

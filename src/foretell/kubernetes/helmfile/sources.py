@@ -26,9 +26,10 @@ from foretell.kubernetes.helmfile.releases import (
     UnevaluatedStep,
 )
 from foretell.kubernetes.helmfile.stated_inputs import StatedInputs
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode
-from foretell.kubernetes.source_agents.agent import OpenSide
+from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.source_agents.pairs import ObjectSource, PipelineInputs
+from foretell.kubernetes.source_agents.target import OpenSide
+from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
@@ -36,6 +37,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.prose import compose
 from foretell.reasons import Reason
+from foretell.system.cache_keys import encode
 from foretell.system.reads import Reads
 from foretell.text.wording import join_names
 
@@ -52,7 +54,7 @@ class HelmfileSources(Frozen):
         is_strict: A mandatory rule applies.
     """
 
-    side: OpenSide
+    side: OpenSide[DirectoryConfig]
     release_set: ReleaseSet
     finder: InputFinder | None
     has_clusters: bool
@@ -61,7 +63,7 @@ class HelmfileSources(Frozen):
 
     @property
     def _stated(self) -> StatedInputs:
-        return read_stated_inputs(self.side.context.config)
+        return read_stated_inputs(self.side.config)
 
     async def list_sources(self, notes: Sequence[Diagnostic]) -> list[ObjectSource]:
         """Return the helmfile itself with these extra notes, and then its steps and releases."""

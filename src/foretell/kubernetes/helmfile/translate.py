@@ -43,7 +43,6 @@ from foretell.kubernetes.helmfile.values_files import (
     UnreadableValues,
     has_prepare_hook,
 )
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.source_agents.readers import make_problem
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
@@ -67,6 +66,7 @@ from foretell.kubernetes.sources.specs import (
 )
 from foretell.model.digest import digest
 from foretell.reasons import Reason
+from foretell.system.cache_keys import encode
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.known_versions import HELMFILE, Version, format_version, parse_version
 from foretell.system.reads import Reads

@@ -25,7 +25,6 @@ from typing import Any
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
 from foretell.frozen import Frozen
 from foretell.kubernetes.file_search import read_input_text
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.artifacts import is_ignored_by_git
 from foretell.kubernetes.sources.problems import (
@@ -35,6 +34,7 @@ from foretell.kubernetes.sources.problems import (
 )
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 from foretell.model.digest import digest
+from foretell.system.cache_keys import encode
 from foretell.system.reads import Reads
 from foretell.system.tree import safe_join
 from foretell.text.yaml import load_plain_values

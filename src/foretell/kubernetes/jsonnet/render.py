@@ -17,7 +17,6 @@ from foretell.kubernetes.helm.client import MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, 
 from foretell.kubernetes.jsonnet import child, tanka
 from foretell.kubernetes.jsonnet.program import JsonnetProgram
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames
 from foretell.system.isolation.process import CompletedProcess, Limits, ProcessError, run
@@ -46,9 +45,7 @@ async def render_program(
         AgentRejected: The program is invalid.
     """
     request = json.dumps(_make_request(program)).encode()
-    completed = await tools.cache.get_or_create(
-        digest("jsonnet", request), lambda: _evaluate(request, program.file, timeout)
-    )
+    completed = await tools.cache.call(_evaluate, request, program.file, timeout)
     if completed.returncode != 0:
         await tools.isolation.run(_raise_error, completed, program, secret_names)
 

@@ -17,7 +17,6 @@ from foretell.kubernetes.sources.pointers import blame_placeholders
 from foretell.kubernetes.sources.renderer import FileRenderer
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import GitPath
-from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Reads
 from foretell.text.paths import find_reachable, join, list_parents
 
@@ -47,13 +46,13 @@ class JsonnetRenderer(FileRenderer[JsonnetSource]):
     async def render(self, context: RenderContext, source: JsonnetSource) -> RenderResult:
         reads = Reads((await context.check_out(source.location)).resolve())
         program = await context.tools.isolation.run(prepare_program, reads, source)
-        async with context.shared_state.tool_semaphore:
+        async with context.services.shared.tool_semaphore:
             with blame_placeholders(program.pointers):
                 result = await render_program(
                     context.tools,
                     program,
-                    timeout=context.config.timeout,
-                    secret_names=get_name_patterns(context.compare),
+                    timeout=context.settings.timeout,
+                    secret_names=context.settings.secret_names,
                 )
         return replace(result, problems=program.pointers)
 

@@ -69,6 +69,7 @@ class KustomizeBuild:
         copies_fields: It may copy a field from one object to another, as `replacements` do.
         has_own_schema: One of its kustomizations has `openapi` or `crds`.
         patched_kinds: The regular expression in each patch's `target.kind`, or `.*` without one.
+            They only select a faster way to the same output: see `stub_schema.py`.
         deployer_patches: Set if the cached output of the same build without the patches of its
             Flux or Argo CD object may be reusable.
     """
@@ -85,7 +86,7 @@ class KustomizeBuild:
     annotation_options: list[str] = field(default_factory=list)
     copies_fields: bool = False
     has_own_schema: bool = False
-    patched_kinds: list[str] = field(default_factory=list)
+    patched_kinds: list[str] = field(default_factory=list, compare=False)
     deployer_patches: DeployerPatches | None = None
 
     @property
@@ -97,6 +98,18 @@ class KustomizeBuild:
     def has_only_local_files(self) -> bool:
         """Whether each input is a copy of a local file, and not rendered, inline or downloaded."""
         return not self.charts and self.files.keys() <= self.origins.keys()
+
+    def for_kustomize(self, files: dict[str, bytes]) -> KustomizeBuild:
+        """Return only what a run with these files needs, so that other builds can share it."""
+        return KustomizeBuild(
+            files,
+            origins=self.origins if self.annotation_options else {},
+            file_names=self.file_names,
+            annotation_options=self.annotation_options,
+            copies_fields=self.copies_fields,
+            has_own_schema=self.has_own_schema,
+            patched_kinds=self.patched_kinds,
+        )
 
     def override_capabilities(self, overrides: Mapping[str, Any]) -> None:
         """Set `kubeVersion` or `apiVersions` for all charts."""

@@ -165,17 +165,16 @@ async def explain_failure(
 
 async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
     """Return the version of kustomize, or of the one in kubectl. Raises MachineFailure."""
-    path = await tools.toolchain.find(KUSTOMIZE)
+    return await tools.facts.call(_read_version, await tools.toolchain.find(KUSTOMIZE))
 
-    async def read_version() -> tuple[int, ...]:
-        options = ["--client"] if _is_kubectl(path) else []
-        limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
-        completed = await run([str(path), "version", *options], limits=limits)
-        if not (version := _VERSION.search(completed.stdout.decode("utf-8", "replace"))):
-            raise ToolUnusable(f"{path} doesn't print its version. {KUSTOMIZE.advice}")
-        return tuple(map(int, version.groups()))
 
-    return await tools.facts.get_or_create(f"kustomize:{path}", read_version)
+async def _read_version(path: Path) -> tuple[int, ...]:
+    options = ["--client"] if _is_kubectl(path) else []
+    limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
+    completed = await run([str(path), "version", *options], limits=limits)
+    if not (version := _VERSION.search(completed.stdout.decode("utf-8", "replace"))):
+        raise ToolUnusable(f"{path} doesn't print its version. {KUSTOMIZE.advice}")
+    return tuple(map(int, version.groups()))
 
 
 async def _can_use_stub(tools: AgentTools, build: KustomizeBuild) -> bool:

@@ -10,7 +10,7 @@ or a URL. The edited fields then replace those of the kustomization, before `cop
 import re
 import tempfile
 from collections.abc import Mapping, Sequence
-from functools import partial
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +19,8 @@ from foretell.kubernetes.helm.client import make_go_memory_env
 from foretell.kubernetes.kustomize.cli import find_standalone, make_limits
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.services import RenderServices
 from foretell.kubernetes.sources.specs import KustomizeEdit
-from foretell.model.digest import digest
 from foretell.system.isolation.process import run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.text.yaml import dump
@@ -47,26 +47,28 @@ async def run_edits(
     """Return the editable `fields` after the edits. Raises RendererError if one fails."""
     content = dump(fields).encode()
     for edit in edits:
-        key = digest("kustomize-edit", content, edit.field, edit.command, edit.values)
-        run_edit = partial(_run_edit, context, content, edit)
-        content = await context.tools.cache.get_or_create(key, run_edit)
+        content = await context.tools.cache.call(
+            _run_edit, context.services, content, edit, context.settings.timeout
+        )
 
     edited = await context.tools.isolation.run(Fields.parse, content, "the edited kustomization")
     # Kustomize adds the other two. The original may be a Component, or have no kind.
     return {key: value for key, value in edited.value.items() if key not in ("apiVersion", "kind")}
 
 
-async def _run_edit(context: RenderContext, content: bytes, edit: KustomizeEdit) -> bytes:
+async def _run_edit(
+    services: RenderServices, content: bytes, edit: KustomizeEdit, timeout: timedelta
+) -> bytes:
     if any("\0" in value or len(value.encode()) >= _MAX_ARGUMENT_BYTES for value in edit.values):
         raise _make_error(edit, "a value is too long for a command, or has a null character")
 
-    argv = [str(await find_standalone(context.tools)), "edit", *edit.command, "--", *edit.values]
-    limits = make_limits(context.config.timeout)
+    argv = [str(await find_standalone(services.tools)), "edit", *edit.command, "--", *edit.values]
+    limits = make_limits(timeout)
     with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
         file = Path(directory, "kustomization.yaml")
         file.write_bytes(content)
         env = {"HOME": directory, "TMPDIR": directory, **make_go_memory_env()}
-        async with context.shared_state.tool_semaphore:
+        async with services.shared.tool_semaphore:
             completed = await run(argv, limits=limits, cwd=file.parent, env=env)
         if completed.returncode != 0:
             raise _make_error(edit, _explain(edit, completed.stderr.decode(errors="replace")))

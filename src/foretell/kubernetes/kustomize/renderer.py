@@ -9,7 +9,8 @@ then has a render problem. A base that fails without that input, for example bec
 missing object, is left out too.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import timedelta
 from functools import partial
 
 from foretell.errors import NotRenderable
@@ -33,11 +34,11 @@ from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import is_sibling_repository
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
+from foretell.kubernetes.sources.services import RenderServices
 from foretell.kubernetes.sources.specs import Directory, Release
 from foretell.kubernetes.sources.step_runner import record_step, run_step
 from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.digest import digest
-from foretell.secrets.names import get_name_patterns
 from foretell.system.memory_cache import ContentCache
 from foretell.system.reads import Reads
 
@@ -66,9 +67,9 @@ class DirectoryRenderer(Renderer[Directory]):
         source = replace(without_inline_patches(source), edits=())  # an edit names no file
         recorded = await record_step(inspector, _record_directory, source, may_fetch=False)
         inputs = recorded.inputs | Inputs(has_remote_files=bool(recorded.unfetched))
-        config = inspector.context.config
+        access = inspector.context.access
         inputs |= await inspector.find_possible_inputs(
-            remote for remote in recorded.unfetched if not is_sibling_repository(remote, config)
+            remote for remote in recorded.unfetched if not is_sibling_repository(remote, access)
         )
 
         if recorded.result is None:  # the render reports the error
@@ -80,7 +81,8 @@ class DirectoryRenderer(Renderer[Directory]):
 
     async def render(self, context: RenderContext, source: Directory) -> RenderResult:
         root = await context.check_out(source.location)
-        prepare = partial(prepare_directory, root=root, tracks_origins=context.tracks_origins)
+        tracks_origins = context.options.tracks_origins
+        prepare = partial(prepare_directory, root=root, tracks_origins=tracks_origins)
         if source.edits:
             fields = await run_step(context, partial(read_editable_fields, root=root), source)
             prepare = partial(prepare, edited_fields=await run_edits(context, fields, source.edits))
@@ -273,38 +275,34 @@ async def _run_cached(
         files[file] = join_documents(included).encode()
 
     build = replace(build, files=files)
-
-    async def run() -> RenderResult:
-        async with context.shared_state.tool_semaphore:
-            return await run_kustomize(context.tools, build, context.config.timeout)
-
+    run = partial(_run_in_turn, context.services, timeout=context.settings.timeout)
     cache = context.tools.cache
-    output = _find_unpatched_output(cache, build)
+    output = _find_unpatched_output(cache, run, build)
     if output is None:
         try:
-            output = await cache.get_or_create(_make_cache_key(build, files), run)
+            output = await cache.call(run, build.for_kustomize(files))
         except FailedRun as failure:
-            secret_names = get_name_patterns(context.compare)
+            secret_names = context.settings.secret_names
             raise await explain_failure(context.tools, failure, build, secret_names) from None
     return replace(output, documents=(*skipped, *output.documents))
 
 
-def _make_cache_key(build: KustomizeBuild, files: Mapping[str, bytes]) -> str:
-    # The original paths affect the output only if annotations show them.
-    shown_paths: object = build.origins if build.annotation_options else []
-    return digest("kustomize", [*files], *files.values(), shown_paths)
+async def _run_in_turn(
+    services: RenderServices, build: KustomizeBuild, *, timeout: timedelta
+) -> RenderResult:
+    async with services.shared.tool_semaphore:
+        return await run_kustomize(services.tools, build, timeout)
 
 
 def _find_unpatched_output(
     cache: ContentCache,
+    run: Callable[[KustomizeBuild], Awaitable[RenderResult]],
     build: KustomizeBuild,
 ) -> RenderResult | None:
     """Return the output of an earlier build that lacks only patches which select nothing."""
     if not (patches := build.deployer_patches):
         return None
-    output: RenderResult | None = cache.find(
-        _make_cache_key(build, {**build.files, ROOT_FILE: patches.unpatched})
-    )
+    output = cache.find(run, build.for_kustomize(build.files | {ROOT_FILE: patches.unpatched}))
     if output is None or output.problems or patches.select_any(output.documents):
         return None
     return output

@@ -21,15 +21,14 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.deployers.source_comments import split_crds_directory
 from foretell.kubernetes.diff.randomness.stable_text import digest_stable_text
 from foretell.kubernetes.helm.cache import store_archive
-from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.helm.values_probe import ChartParts, split_chart
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.digest import digest
 from foretell.model.inputs.config_merge import merge_config
+from foretell.system.cache_keys import encode
 from foretell.text.nested import find_strings
 
 
@@ -65,10 +64,8 @@ async def identify_output(
     if output.second_render is None:
         return _identify_fixed_output(inputs, output)
 
-    parts = await context.tools.derived.get_or_create(
-        digest("chart-parts", info.content_digest),
-        partial(context.tools.isolation.run, split_chart, inputs.chart.path),
-    )
+    tools = context.tools
+    parts = await tools.derived.call(tools.isolation.run, split_chart, inputs.chart.files)
     merged = merge_config(info.direct_dependency_defaults, info.values, inputs.values)
     estimate = digest("merged-values", info.name, encode(merged), inputs.integers)
     layers = _Layers(parts.probe, inputs.values, inputs.kube_version)
@@ -81,8 +78,10 @@ async def identify_output(
     )
     stable = _digest_stable_output(output.text, output.second_render)
     inputs_digest = digest("inputs", merged_digest, parts.code_digest, inputs.settings, stable)
-    first_output = await _find_first_output(context, inputs, inputs_digest)
-    return IdentifiedOutput(first_output or output, merged_digest, inputs_digest)
+    first = await tools.run_cache.get_or_create(
+        context.services.plan_id, inputs_digest, partial(_keep, output)
+    )
+    return IdentifiedOutput(first, merged_digest, inputs_digest)
 
 
 def _identify_fixed_output(inputs: HelmInputs, output: HelmOutput) -> IdentifiedOutput:
@@ -135,27 +134,16 @@ async def _run_probe(context: RenderContext, layers: _Layers) -> str:
         kube_version=layers.kube_version,
         api_versions=(),
         values=layers.values,
-        timeout=context.config.timeout,
+        timeout=context.settings.timeout,
     )
-    return (await replace(context, finds_random_values=False).run_helm(inputs)).text
+    options = replace(context.options, finds_random_values=False)
+    return (await replace(context, options=options).run_helm(inputs)).text
 
 
 def _digest_read_files(parts: ChartParts, inputs: HelmInputs) -> str:
     """Return the digest of the chart's data. Through `tpl`, a value may read any file."""
     is_read_by_value = any(".Files" in text for text in find_strings(inputs.values_to_mask))
     return parts.data_digest if is_read_by_value else parts.read_data_digest
-
-
-async def _find_first_output(
-    context: RenderContext, inputs: HelmInputs, inputs_digest: str
-) -> HelmOutput | None:
-    """Return the plan's first output with that digest, unless the cache has evicted it."""
-    cache_key = inputs.digest(await get_helm(context.tools))
-    first_key = await context.shared_state.renders.get_or_create(
-        context.plan_id, inputs_digest, partial(_keep, cache_key)
-    )
-    output: HelmOutput | None = context.tools.cache.find(first_key)
-    return output
 
 
 async def _keep[T](value: T) -> T:

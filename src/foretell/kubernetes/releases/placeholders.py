@@ -90,7 +90,7 @@ class PlaceholderSearch:
     async def run(self) -> ChartRender:
         """Render the chart. Raises ChartError if it fails, and no placeholder has caused that."""
         # Use the other revision's placeholders too, or they would appear as changes.
-        for path in self._context.assumed_values:
+        for path in self._context.options.assumed_values:
             if path in self._ci_keys:
                 self._add(MissingValue(path, ValueOrigin.CI), "the other revision needs it")
 
@@ -100,7 +100,9 @@ class PlaceholderSearch:
             try:
                 output = await self._context.run_helm(self._make_inputs(self._placeholders))
             except ChartError as error:
-                if self._context.base is None:  # there is no base revision to compare problems with
+                if (
+                    self._context.access.base is None
+                ):  # there is no base revision to compare problems with
                     raise
 
                 # If the last placeholders haven't changed the error, they aren't its cause. But a
@@ -208,7 +210,7 @@ class PlaceholderSearch:
 
             # The search has proven that the chart needs each of the other placeholders.
             is_needed = path not in stated
-            if path in self._context.assumed_values or path in self._possibly_needless:
+            if path in self._context.options.assumed_values or path in self._possibly_needless:
                 error = await self._find_error(others)
                 is_needed = error != last_error
                 problem = replace(problem, message=error or problem.message)

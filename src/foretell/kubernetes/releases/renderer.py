@@ -9,7 +9,6 @@ keys*. If the chart fails without one, `placeholders.py` substitutes a value.
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
 
 from foretell.errors import AgentRejected, AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
@@ -33,7 +32,7 @@ from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, Helm
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.templates.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import read_switches
-from foretell.kubernetes.inputs import GIT_CRYPT_HEADER, Inputs, encode
+from foretell.kubernetes.inputs import GIT_CRYPT_HEADER, Inputs
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.equal_inputs import identify_output
@@ -58,7 +57,6 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.prose import compose
 from foretell.reasons import Reason
-from foretell.secrets.names import get_name_patterns
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field
@@ -232,10 +230,8 @@ async def _find_switches(
 ) -> set[ValuePath]:
     if not keys:
         return set()
-    return await context.tools.derived.get_or_create(
-        digest("switches", chart.info.content_digest, keys),
-        partial(context.tools.isolation.run, read_switches, chart, keys),
-    )
+    tools = context.tools
+    return await tools.derived.call(tools.isolation.run, read_switches, chart.files, keys)
 
 
 def _is_random(result: RenderResult) -> bool:
@@ -279,26 +275,21 @@ async def _parse_text(
 ) -> RenderResult:
     """Parse one render only once. Most charts repeat it when the cluster's APIs change."""
     # The parser also reads the templates in `chart.root`, so the result is valid for one run.
-    key = digest("helm-objects", text, encode((release, chart.name, chart.root)))
-    return await context.tools.run_cache.get_or_create(
-        context.plan_id,
-        key,
-        partial(context.tools.isolation.run, read_release_output, text, release, chart),
-    )
+    return await context.services.run_once(read_release_output, text, release, chart)
 
 
 async def _load_chart_and_values(context: RenderContext, release: Release) -> HelmInputs:
     config = _make_helm_config(context, release)
     chart, pulled = await _fetch_and_build_chart(context, release)
     checkouts = {file: await context.check_out(file) for file in release.input_files}
-    names = get_name_patterns(context.compare)
+    names = context.settings.secret_names
     inputs = await context.tools.isolation.run(
         read_inputs, release, config, chart, checkouts, names=names
     )
 
     apis: tuple[str, ...] = ()
-    if context.cluster_apis is not None:  # None for `helmCharts`, except under Argo CD
-        apis = (*inputs.known_apis, *inputs.select_asked_apis(context.cluster_apis))
+    if context.options.cluster_apis is not None:  # None for `helmCharts`, except under Argo CD
+        apis = (*inputs.known_apis, *inputs.select_asked_apis(context.options.cluster_apis))
     is_upgrade = release.deployer_rules.runs_helm and not release.is_install
 
     version = find_flux_version(release, chart.info.version, pulled)
@@ -309,14 +300,10 @@ async def _load_chart_and_values(context: RenderContext, release: Release) -> He
 
 async def _find_ci_settings(context: RenderContext, release: Release, chart: Chart) -> CiSettings:
     origin = release.chart
-    if not (release.is_installed_by_ci and context.base):
+    if not (release.is_installed_by_ci and context.access.base):
         return CiSettings()
 
-    commands = await context.tools.run_cache.get_or_create(
-        context.plan_id,
-        digest("ci-commands", str(context.root)),
-        partial(context.tools.isolation.run, read_ci_commands, context.root),
-    )
+    commands = await context.services.run_once(read_ci_commands, context.root)
     name = chart.info.name
     if isinstance(origin, GitPath):
         return find_ci_settings(commands.select(origin.path, name), release)
@@ -414,11 +401,11 @@ def _make_helm_config(context: RenderContext, release: Release) -> HelmConfig:
         "chart": ".",
         "releaseName": release.name,
         "namespace": release.namespace or "default",
-        "kubeVersion": context.config.kube_version,
-        "apiVersions": context.config.api_versions,
+        "kubeVersion": context.settings.kube_version,
+        "apiVersions": list(context.settings.api_versions),
         **release.capabilities,
     }
-    return CONFIG.read(arguments).model_copy(update={"timeout": context.config.timeout})
+    return CONFIG.read(arguments).model_copy(update={"timeout": context.settings.timeout})
 
 
 async def _fetch_and_build_chart(
@@ -434,12 +421,12 @@ async def _fetch_and_build_chart(
         chart = await context.open_chart(reference.name, pulled.path)
     else:
         charts = ChartLoader(
-            checkouts=context.checkouts,
+            checkouts=context.services.checkouts,
             cache=cache,
             pull=context.pull,
             isolation=context.tools.isolation,
             results=context.tools.run_cache,
-            plan_id=context.plan_id,
+            plan_id=context.services.plan_id,
             pulls_dependencies=release.pulls_dependencies,
         )
         chart = await charts.open(CheckoutTree(await context.check_out(origin), origin.path))

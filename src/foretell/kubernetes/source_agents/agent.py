@@ -23,10 +23,10 @@ from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.engine.coverage.file_types import has_deployment_input
 from foretell.errors import AgentRejected
-from foretell.frozen import Frozen, replace
+from foretell.frozen import replace
 from foretell.kubernetes.agent.base import BASE_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
-from foretell.kubernetes.inputs import InputFinder, encode
+from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.source_agents.cascade import Cascade, follow_cascade
 from foretell.kubernetes.source_agents.checkout import (
@@ -35,7 +35,7 @@ from foretell.kubernetes.source_agents.checkout import (
     is_in_pull_request,
 )
 from foretell.kubernetes.source_agents.compare.comparer import ApplicationComparer
-from foretell.kubernetes.source_agents.compare.target import ComparedTarget
+from foretell.kubernetes.source_agents.compare.target import ComparedTarget, CompareRequest
 from foretell.kubernetes.source_agents.compare.values import add_values_diff
 from foretell.kubernetes.source_agents.diagnostics.change import TargetChange
 from foretell.kubernetes.source_agents.diagnostics.edits import diagnose_edits
@@ -59,7 +59,20 @@ from foretell.kubernetes.source_agents.needed_values import (
 )
 from foretell.kubernetes.source_agents.origins import add_origins
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render, SourcePair, SourcePairs
-from foretell.kubernetes.source_agents.peers import ClusterWalker, OpenPath, needs_peers
+from foretell.kubernetes.source_agents.peers import (
+    ClusterWalker,
+    OpenCluster,
+    OpenPath,
+    needs_peers,
+)
+from foretell.kubernetes.source_agents.side import WalkSide
+from foretell.kubernetes.source_agents.target import (
+    ListedCluster,
+    OpenSide,
+    OpenTarget,
+    make_open_target,
+    make_walk_side,
+)
 from foretell.kubernetes.source_agents.walk.loop import (
     Walk,
     walk_sources,
@@ -69,23 +82,23 @@ from foretell.kubernetes.source_agents.walk.loop import (
 )
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
-from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.shared_state import SharedRenderState
+from foretell.kubernetes.sources.services import RenderServices, SharedRenderState
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.digest import digest
 from foretell.model.inputs.context import Checkout, ComparisonMode, Revisions
 from foretell.model.inputs.dispatch import DispatchContext
-from foretell.model.inputs.hints import ListedPath, RenderHints
 from foretell.model.results.baseline import ComparedRevisions
 from foretell.model.results.result import Done
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
+from foretell.system.cache_keys import Service, make_key
 from foretell.system.checkout_provider import CheckoutTree
+from foretell.system.clock import PhaseTimer
 from foretell.system.git.versions import GitSource
-from foretell.system.memory_cache import ContentCache, RunCache
+from foretell.system.memory_cache import ContentCache, PlanCache, RunCache
 from foretell.system.reads import compare_directories
 from foretell.system.tree import is_empty_directory, safe_join
 
+_MAX_SHARED_DIFF_BYTES = 8 * 1024**2
 _MAX_FINDERS = 4
 """A worker plans only a few commits at a time."""
 _PEERS_NOT_CHECKED = Diagnostic(
@@ -95,21 +108,7 @@ _PEERS_NOT_CHECKED = Diagnostic(
 )
 
 
-class OpenSide(Frozen):
-    """One side whose files are checked out.
-
-    Attributes:
-        notes: Warnings about the config, such as a revision that ignores the pull request.
-        links_files: The files are those of the pull request, so a report can link to them.
-    """
-
-    checkout: CheckoutTree
-    context: RenderContext
-    notes: tuple[Diagnostic, ...] = ()
-    links_files: bool = False
-
-
-class SourceAgent[C: BaseModel](KubernetesAgent[C]):
+class SourceAgent[C: BaseModel](KubernetesAgent[C], Service):
     """Renders and compares the sources that a subclass derives from its config."""
 
     shares_renders = True
@@ -120,6 +119,7 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
         self.shared = SharedRenderState.create(list_renderers(), is_one_run=tools.is_one_run)
+        self._diffs = PlanCache(max_bytes=_MAX_SHARED_DIFF_BYTES)
         self._finders = ContentCache(_MAX_FINDERS)
         self._clusters = RunCache(is_one_run=tools.is_one_run)
 
@@ -132,26 +132,24 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
         """Return whether no file of the planned repository matters for this config."""
 
     @abstractmethod
-    async def open_side(self, side: ConfiguredSide[C]) -> OpenSide:
+    async def open_side(self, side: ConfiguredSide[C]) -> OpenSide[C]:
         """Check out a side's files."""
 
     @abstractmethod
     async def list_sources(
-        self, sides: ConfiguredSides[C], opened: Sides[OpenSide], finder: InputFinder | None
+        self, target: OpenTarget[C], finder: InputFinder | None
     ) -> Sides[Sequence[ObjectSource]]:
         """Return a list of sources for each opened side, starting with the path in the config.
 
         `finder` is None if the changed files are unknown.
         """
 
-    async def is_untouched(
-        self, sides: ConfiguredSides[C], opened: Sides[OpenSide], finder: InputFinder
-    ) -> bool:
+    async def is_untouched(self, target: OpenTarget[C], finder: InputFinder) -> bool:
         """Hook to prove that the change can't affect the sources, if listing them is slow."""
         return False
 
     async def add_deployed(
-        self, pairs: SourcePairs, sides: ConfiguredSides[C], context: RenderContext
+        self, pairs: SourcePairs, head: OpenSide[C], walked: WalkSide
     ) -> SourcePairs | None:
         """Hook for a plan without a base: add the live state, or return None."""
         return None
@@ -161,67 +159,68 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
         return diff
 
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
-        """Walk from the config to all sources, and compare their renders."""
-        dispatch = sides.dispatch
+        """Check out both sides, and compare them once for all equal targets."""
         if self._is_elsewhere(sides):
             return UNAFFECTED
+        target = await self._open_target(sides)
+        if any(self.reads_live_state(side.config.model_dump(exclude_none=True)) for side in sides):
+            return await self._diff(target, sides.phases)
+        return await self._diffs.call(sides.dispatch.plan_id, self._diff, target, sides.phases)
+
+    async def _diff(self, target: OpenTarget[C], phases: PhaseTimer) -> Done:
+        """Walk from the config to all sources, and compare their renders."""
+        opened = target.sides
+        latest = opened.head_or_base
+        request = target.comparison
 
         # Render the config's sources, and those that their Flux and Argo CD objects deploy.
-        opened = await self._open_sides(sides)
-        if _is_created_since_merge_base(sides, opened):
-            sides = replace(sides, base=None)
-            opened = replace(opened, base=None)
-        finder = await self._make_finder(dispatch, opened)
-        if finder and await self.is_untouched(sides, opened, finder):
+        finder = await self._find_changes(target)
+        if finder and await self.is_untouched(target, finder):
             return UNAFFECTED
-        sources = await self.list_sources(sides, opened, finder)
-        contexts = opened.map(lambda side: side.context)
-        walk, peer_diagnostics = await self._walk_with_allowed_placeholders(
-            sides, sources, contexts, finder
-        )
-        pairs, context, _ = walk
-        if dispatch.mode is ComparisonMode.VERSIONS:
-            _raise_error_of_root(pairs.root, sides)
+        sources = await self.list_sources(target, finder)
+        walk, peer_diagnostics = await self._walk_with_allowed_placeholders(target, sources, finder)
+        pairs, side, _ = walk
+        if not request.compares_revisions:
+            _raise_error_of_root(pairs.root, has_merge_base=target.has_merge_base)
         is_live = False
-        if sides.base is None and (live := await self.add_deployed(pairs, sides, context)):
+        if opened.base is None and (live := await self.add_deployed(pairs, latest, side)):
             pairs, is_live = live, True
 
         # Find the indirect effects, such as the pruning of a removed Application's objects.
         cascade = await follow_cascade(pairs, self.tools.isolation)
-        if installs := list_installs(pairs, cascade, dispatch):
-            pairs = await render_installs(pairs, installs, context)
+        installs = list_installs(pairs, cascade, has_mandatory_rules=request.has_mandatory_rules)
+        if installs:
+            pairs = await render_installs(pairs, installs, side)
             cascade = await follow_cascade(pairs, self.tools.isolation)
-        if opened.head_or_base.links_files:
-            pairs = await add_origins(pairs, context)
+        if latest.links_files:
+            pairs = await add_origins(pairs, side)
 
         # Report anything that the renders couldn't determine, such as an unreachable chart.
-        sides.phases.begin("compare")
-        if sides.base and sides.head:
-            roots = contexts.map(lambda side: side.root)
-            pairs = await EditTracer(self.tools, dispatch, roots).trace(pairs)
-        diagnostics = _diagnose_sources(pairs, context, dispatch)
-        diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
+        phases.begin("compare")
+        if opened.base and opened.head:
+            roots = opened.map(lambda one: one.checkout.root)
+            pairs = await EditTracer(side.context.services, roots, request.is_guessed).trace(pairs)
+        diagnostics = _diagnose_sources(pairs, side, request)
+        diagnostics += dict.fromkeys(note for one in opened for note in one.notes)
         diagnostics += peer_diagnostics
 
         # Compare the objects of each application, mask their secrets, and check them.
-        target = ComparedTarget(
-            dispatch=dispatch,
-            config=context.config,
+        compared = ComparedTarget(
+            request=request,
+            side=side,
             subject=self.subject,
-            name=opened.head_or_base.checkout.name,
-            links_files=opened.head_or_base.links_files,
-            placeholders=sides.placeholders,
-            outside_git=sides.outside_git,
+            name=latest.checkout.name,
+            links_files=latest.links_files,
             changes=finder.changes if finder else None,
             unknown_base_hint=self.unknown_current_hint,
         )
-        diff = await self._compare_without_left_out(target, pairs, cascade, diagnostics)
+        diff = await self._compare_without_left_out(compared, pairs, cascade, diagnostics)
         diff = replace(diff, compared=_list_commits(opened))
         if not diff.is_affected:
             return diff
         if not is_live:
             diff = await add_values_diff(
-                diff, target, pairs, self.tools, is_shown=self.shows_values
+                diff, compared, pairs, self.tools, is_shown=self.shows_values
             )
         return self.add_diagnostics(diff, pairs.root.head_or_base)
 
@@ -233,11 +232,10 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
             if self._is_elsewhere(sides):
                 return False
 
-            opened = await self._open_sides(sides)
-            finder = await self._make_finder(context, opened)
-            sources = await self.list_sources(sides, opened, finder)
-            contexts = opened.map(lambda side: side.context)
-            return await walk_to_policies(sources, contexts, finder, context)
+            target = await self._open_target(sides)
+            finder = await self._find_changes(target)
+            sources = await self.list_sources(target, finder)
+            return await walk_to_policies(sources, target.walked, finder, target.walk)
 
     def _is_elsewhere(self, sides: ConfiguredSides[C]) -> bool:
         """Return whether a pull request can't affect the target, which reads another repository."""
@@ -247,89 +245,80 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
 
     async def _walk_with_allowed_placeholders(
         self,
-        sides: ConfiguredSides[C],
+        target: OpenTarget[C],
         sources: Sides[Sequence[ObjectSource]],
-        contexts: Sides[RenderContext],
         finder: InputFinder | None,
     ) -> tuple[Walk, list[Diagnostic]]:
         """Like `_walk`, but make a listed chart fail if it needs a placeholder that isn't allowed.
 
         Deciding that takes the renders of both revisions. The second walk reuses them.
         """
-        dispatch = sides.dispatch
-        if keys := dispatch.side.guesses.borrowed_placeholders:
+        if keys := target.borrowed_placeholders:
             sources = sources.map(lambda side: with_borrowed_placeholders(side, keys))
 
-        walk, diagnostics = await self._walk(sides, sources, contexts, finder)
-        if dispatch.is_listed and sources.head and (error := explain_refusals(walk.pairs.root)):
+        walk, diagnostics = await self._walk(target, sources, finder)
+        is_listed = walk.side.context.access.is_listed
+        if is_listed and sources.head and (error := explain_refusals(walk.pairs.root)):
             sources = replace(sources, head=with_refusal(sources.head, error))
-            return await self._walk(sides, sources, contexts, finder)
+            return await self._walk(target, sources, finder)
         return walk, diagnostics
 
     async def _walk(
         self,
-        sides: ConfiguredSides[C],
+        target: OpenTarget[C],
         sources: Sides[Sequence[ObjectSource]],
-        contexts: Sides[RenderContext],
         finder: InputFinder | None,
     ) -> tuple[Walk, list[Diagnostic]]:
         """Walk the target's sources, with the cluster's other paths if the change may affect it.
 
         The checks need those paths, and a deployer may read one of their objects.
         """
-        dispatch = sides.dispatch
-        if isinstance(dispatch.hints, RenderHints):
-            return await walk_to_application(sources, contexts, dispatch), []
-        if finder is None or not dispatch.hints.cluster_peers:
-            return await walk_sources(sources, contexts, finder, dispatch), []
+        sides = target.walked
+        request = target.walk
+        if request.only_application is not None:
+            return await walk_to_application(sources, sides, request), []
+        if finder is None or target.cluster is None:
+            return await walk_sources(sources, sides, finder, request), []
 
-        own = await walk_unless_affected(sources, contexts, finder, dispatch)
+        own = await walk_unless_affected(sources, sides, finder, request)
         is_affected = own is None
         if own and not needs_peers(own.pairs):
             return own, []
 
         diagnostics = []
-        if paths := await self._open_cluster(dispatch, finder):
-            walker = ClusterWalker(paths, contexts, finder, dispatch, self._clusters)
+        services = sides.head_or_base.context.services
+        cluster = await self._clusters.call(
+            services.plan_id, self._open_cluster, target.cluster, finder, services
+        )
+        if cluster.paths:
+            walker = ClusterWalker(
+                cluster=cluster,
+                own_path=target.comparison.own_path,
+                own_sides=sides,
+                finder=finder,
+                request=request,
+                cache=self._clusters,
+            )
             # An unaffected target gets here only because of its Flux or Argo CD objects.
-            may_share = is_affected and _is_as_listed(sides)
-            if walk := await walker.walk(sources, may_share=may_share):
+            if walk := await walker.walk(sources, may_share=is_affected and target.is_as_listed):
                 return walk, []
             diagnostics.append(_PEERS_NOT_CHECKED)
-        return own or await walk_sources(sources, contexts, finder, dispatch), diagnostics
+        return own or await walk_sources(sources, sides, finder, request), diagnostics
 
-    async def _open_cluster(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPath]:
-        """Return the listed paths of the target's cluster. A broken one reports its own error."""
-
-        async def open_paths() -> list[OpenPath]:
-            opened = []
-            for path in dispatch.hints.cluster_paths:
-                agent = self._peer_agents.find(path.agent_type)
-                assert isinstance(agent, SourceAgent), "discovery only uses the built-in agents"
-                with suppress(AgentRejected):
-                    opened.append(await agent.open_listed_path(path, dispatch, finder))
-            return opened
-
-        settings = encode((dispatch.revisions, dispatch.compare, dispatch.has_mandatory_rules))
-        key = digest("paths", dispatch.hints.cluster_key, settings)
-        return await self._clusters.get_or_create(dispatch.plan_id, key, open_paths)
-
-    async def open_listed_path(
-        self, path: ListedPath, dispatch: DispatchContext, finder: InputFinder
-    ) -> OpenPath:
-        """List the sources of a path of this agent's type, for any target of its cluster."""
-        revisions = dispatch.revisions
-        assert revisions is not None, "there is a finder"
-        side = replace(dispatch.side, agent_config=path.config, request_config={})
-        dispatch = replace(
-            dispatch,
-            current=replace(side, checkout=revisions.base) if path.is_in_base else None,
-            proposed=replace(side, checkout=revisions.head) if path.is_in_head else None,
-        )
-        sides = await self._configure_sides(dispatch)
-        opened = await self._open_sides(sides)
-        sources = await self.list_sources(sides, opened, finder)
-        return OpenPath(path.path, opened.head_or_base.context.config, sources)
+    async def _open_cluster(
+        self, cluster: ListedCluster, finder: InputFinder, services: RenderServices
+    ) -> OpenCluster:
+        """List the sources of each path. A broken one reports its own error."""
+        paths = []
+        for path in cluster.paths:
+            agent = self._peer_agents.find(path.agent_type)
+            assert isinstance(agent, SourceAgent), "discovery only uses the built-in agents"
+            with suppress(AgentRejected):
+                sides = await agent._configure_sides(cluster.make_dispatch(path, services.plan_id))
+                target = await agent._open_target(sides)
+                sources = await agent.list_sources(target, finder)
+                paths.append(OpenPath(path.path, target.walked.head_or_base, sources))
+        return OpenCluster(paths, make_key(cluster))
 
     async def _compare_without_left_out(
         self,
@@ -389,30 +378,33 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
                 return None
         return compared
 
-    async def _open_sides(self, sides: ConfiguredSides[C]) -> Sides[OpenSide]:
+    async def _open_target(self, sides: ConfiguredSides[C]) -> OpenTarget[C]:
+        opened = await self._open_sides(sides)
+        if _is_created_since_merge_base(sides, opened):
+            return make_open_target(replace(sides, base=None), replace(opened, base=None))
+        return make_open_target(sides, opened)
+
+    async def _open_sides(self, sides: ConfiguredSides[C]) -> Sides[OpenSide[C]]:
         with mask_errors(prefix=BASE_ERROR_PREFIX):
             base = await self.open_side(sides.base) if sides.base else None
         with mask_errors():
             head = await self.open_side(sides.head) if sides.head else None
         return Sides(base, head)
 
-    async def _make_finder(
-        self, dispatch: DispatchContext, opened: Sides[OpenSide]
-    ) -> InputFinder | None:
+    async def _find_changes(self, target: OpenTarget[C]) -> InputFinder | None:
         """Return the tracker of changed files, or None unless the sides are the base and head."""
-        if dispatch.revisions is None:
+        if target.revisions is None:
             return None
-        changes = await self.checkouts.planned.compare(*dispatch.revisions)
-        if any(side.context.root not in (changes.base, changes.head) for side in opened):
-            return None
+        finder = await self._finders.call(self._make_finder, target.revisions)
+        roots = finder.changes.base, finder.changes.head
+        return finder if all(side.checkout.root in roots for side in target.sides) else None
 
-        async def create() -> InputFinder:
-            validates = self.tools.api_servers is not None
-            return InputFinder(changes, self.tools.isolation, validates=validates)
+    async def _make_finder(self, revisions: Revisions) -> InputFinder:
+        changes = await self.checkouts.planned.compare(*revisions)
+        validates = self.tools.api_servers is not None
+        return InputFinder(changes, self.tools.isolation, validates=validates)
 
-        return await self._finders.get_or_create(repr(dispatch.revisions), create)
-
-    async def check_out(self, side: ConfiguredSide[C], config: DirectoryConfig) -> OpenSide:
+    async def check_out(self, side: ConfiguredSide[C], config: DirectoryConfig) -> OpenSide[C]:
         """Return a side whose files are at the `path` of this config."""
         dispatch = side.context
         checkout = await find_checkout(side, config, self.checkouts, self.shared.checkouts)
@@ -421,46 +413,20 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
             is_in_pull_request(config, dispatch) if config.repo_url else bool(side.raw.checkout)
         )
 
-        # Discovery may have guessed other names for this repository. They're followed like those in
-        # `repoAliases`, and a diagnostic reports the guess.
-        aliases = [*config.repo_aliases, *side.raw.guesses.assumed_aliases]
-        config = config.model_copy(update={"repo_aliases": aliases})
-        context = self.make_context(checkout, config, dispatch)
         # Each object's file is needed for links, and to prove that a change doesn't touch the
         # unrenderable files of a source. The walk turns this off for unaffected sources.
-        context.tracks_origins = links_files or dispatch.mode is ComparisonMode.REVISIONS
-        return OpenSide(checkout, context, tuple(notes), links_files)
+        tracks_origins = links_files or dispatch.mode is ComparisonMode.REVISIONS
+        walked = make_walk_side(side, config, checkout.root, self.make_services(dispatch))
+        walked = walked.with_origins(tracks_origins=tracks_origins)
+        return OpenSide(side.config, checkout, walked, tuple(notes), links_files=links_files)
 
-    def make_context(
-        self, checkout: CheckoutTree, config: DirectoryConfig, dispatch: DispatchContext
-    ) -> RenderContext:
-        """Return the context in which one side's sources are rendered."""
-        return RenderContext(
-            tools=self.tools,
-            checkouts=self.checkouts,
-            shared_state=self.shared,
-            config=config,
-            root=checkout.root,
-            plan_id=dispatch.plan_id,
-            compare=dispatch.compare,
-            assumes_sources=dispatch.assumes_sources,
-            base=dispatch.base,
-            is_listed=dispatch.is_listed,
-        )
-
-
-def _is_as_listed[C: BaseModel](sides: ConfiguredSides[C]) -> bool:
-    """Return whether a target has one config, in the same revisions as its peers assume."""
-    listed = sides.dispatch.hints.listed_as
-    if listed is None:
-        return False
-    configs = {encode(side.config.model_dump()) for side in sides}
-    revisions = sides.base is not None, sides.head is not None
-    return len(configs) == 1 and revisions == (listed.is_in_base, listed.is_in_head)
+    def make_services(self, dispatch: DispatchContext) -> RenderServices:
+        """Return the services for the renders of one side."""
+        return RenderServices(self.tools, self.checkouts, self.shared, dispatch.plan_id)
 
 
 def _is_created_since_merge_base[C: BaseModel](
-    sides: ConfiguredSides[C], opened: Sides[OpenSide]
+    sides: ConfiguredSides[C], opened: Sides[OpenSide[C]]
 ) -> bool:
     """Return whether a target has no record, and the target branch lacks a path of its config."""
     base = sides.base_or_head
@@ -478,13 +444,13 @@ def _lacks_configured_path[C: BaseModel](side: ConfiguredSide[C], checkout: Chec
     )
 
 
-def _raise_error_of_root[C: BaseModel](root: SourcePair, sides: ConfiguredSides[C]) -> None:
+def _raise_error_of_root(root: SourcePair, *, has_merge_base: bool) -> None:
     """Fail the plan if the path or chart in the config doesn't render.
 
     This is only for versions. Between revisions, an error may be reported as pre-existing instead.
     """
     # A pull request may repair its target branch.
-    base = None if sides.base_or_head.raw.is_merge_base else root.base
+    base = None if has_merge_base else root.base
     for render, prefix in ((root.head, ""), (base, BASE_ERROR_PREFIX)):
         for problem in render.problems if render else ():
             if isinstance(problem.cause, RaisedError) and problem.is_error:
@@ -493,26 +459,26 @@ def _raise_error_of_root[C: BaseModel](root: SourcePair, sides: ConfiguredSides[
 
 
 def _diagnose_sources(
-    pairs: SourcePairs, context: RenderContext, dispatch: DispatchContext
+    pairs: SourcePairs, side: WalkSide, request: CompareRequest
 ) -> list[Diagnostic]:
     """Return the diagnostics of the affected sources, or with `--all` those of all sources."""
     change = TargetChange(
         pairs,
-        compares_revisions=dispatch.mode is ComparisonMode.REVISIONS,
-        has_mandatory_rules=dispatch.has_mandatory_rules,
-        knows_clusters=context.clusters is not None,
-        assumed_aliases=dispatch.side.guesses.assumed_aliases,
-        assumes_sources=dispatch.assumes_sources,
+        compares_revisions=request.compares_revisions,
+        has_mandatory_rules=request.has_mandatory_rules,
+        knows_clusters=side.clusters is not None,
+        assumed_aliases=request.assumed_aliases,
+        assumes_sources=side.context.access.assumes_sources,
     )
     diagnostics = []
     for pair in pairs.pairs:
-        if pair.is_affected or dispatch.plans_all:
+        if pair.is_affected or request.plans_all:
             diagnostics += find_diagnostics(pair, change)
-            diagnostics += diagnose_edits(pair, pairs, dispatch)
+            diagnostics += diagnose_edits(pair, pairs, request)
     return diagnostics
 
 
-def _list_commits(opened: Sides[OpenSide]) -> ComparedRevisions:
+def _list_commits[C: BaseModel](opened: Sides[OpenSide[C]]) -> ComparedRevisions:
     return ComparedRevisions(
         current_commit=opened.base.checkout.commit if opened.base else "",
         proposed_commit=opened.head.checkout.commit if opened.head else "",

@@ -8,13 +8,15 @@ from collections.abc import Sequence
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
+from foretell.kubernetes.agent.sides import ConfiguredSide
 from foretell.kubernetes.deployers.releases import APPLY, HELM, ReleaseObjects
 from foretell.kubernetes.helm.integers import find_integers
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.source_agents.agent import OpenSide, SourceAgent
+from foretell.kubernetes.source_agents.agent import SourceAgent
 from foretell.kubernetes.source_agents.pairs import ObjectSource
+from foretell.kubernetes.source_agents.target import OpenSide, OpenTarget
+from foretell.kubernetes.source_agents.walk.state import WalkRequest
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
@@ -26,7 +28,6 @@ from foretell.kubernetes.sources.specs import (
     SourceSpec,
     Variables,
 )
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.sides import Sides
 
 
@@ -34,7 +35,6 @@ class DirectoryAgent(SourceAgent[DirectoryConfig]):
     """Compares a file or directory of manifests, and what they deploy through Flux and Argo CD."""
 
     type = "manifests"
-    shares_results = True
     config_reader = make_config_reader(type)
     request_keys = frozenset({"revision", "images"})
     repository_keys = frozenset(
@@ -79,28 +79,25 @@ class DirectoryAgent(SourceAgent[DirectoryConfig]):
         """Return whether the config has a `repoURL`."""
         return config.repo_url is not None
 
-    async def open_side(self, side: ConfiguredSide[DirectoryConfig]) -> OpenSide:
+    async def open_side(self, side: ConfiguredSide[DirectoryConfig]) -> OpenSide[DirectoryConfig]:
         """Check out the path, and add the inventory's Argo CD clusters to those in the config."""
         config = side.config
         if side.raw.clusters:
             # Validate them like the config's own. The path is only there because it's required.
             listed = self.config_reader.read({"path": ".", "clusters": list(side.raw.clusters)})
             config = config.model_copy(update={"clusters": [*listed.clusters, *config.clusters]})
-        return await self.check_out(side, config)
+        return await self.check_out(replace(side, config=config), config)
 
     async def list_sources(
-        self,
-        sides: ConfiguredSides[DirectoryConfig],
-        opened: Sides[OpenSide],
-        finder: InputFinder | None,
+        self, target: OpenTarget[DirectoryConfig], finder: InputFinder | None
     ) -> Sides[Sequence[ObjectSource]]:
         """Return one source for each side: the path."""
-        return opened.map(lambda side: [self._make_source(side, sides.dispatch)])
+        return target.sides.map(lambda side: [self._make_source(side, target.walk)])
 
-    def _make_source(self, side: OpenSide, dispatch: DispatchContext) -> ObjectSource:
-        config = side.context.config
+    def _make_source(self, side: OpenSide[DirectoryConfig], request: WalkRequest) -> ObjectSource:
+        config = side.config
         source_spec = self._make_source_spec(config, side.checkout.path)
-        if isinstance(source_spec, Release) and dispatch.has_mandatory_rules:
+        if isinstance(source_spec, Release) and request.has_mandatory_rules:
             # A rule that can block the merge must also see the objects of an install or a test.
             source_spec = replace(source_spec, skips_tests=False, has_variants=True)
 

@@ -11,10 +11,8 @@ unseen, or whether other values would show it: see docs/concepts/contract.md.
 
 import re
 from collections.abc import Callable, Mapping, Set
-from functools import partial
 from pathlib import Path
 
-from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.chart_versions import ChartVersion
 from foretell.kubernetes.diff.randomness.stable_text import digest_stable_text
@@ -28,9 +26,8 @@ from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import FileEffects, Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.pointers import select_pointers
+from foretell.kubernetes.sources.services import RenderServices
 from foretell.kubernetes.sources.specs import DeploySpec, Release
-from foretell.model.digest import digest
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.reads import compare_directories
 from foretell.system.tree import safe_join
@@ -48,9 +45,9 @@ _CHECKSUM = re.compile(r"(?m)^( +checksum/[\w.-]+: ).*")
 class EditTracer(Frozen):
     """Adds the `FileEffects` to the sources of one target. `roots` are its two checkouts."""
 
-    tools: AgentTools
-    dispatch: DispatchContext
+    services: RenderServices
     roots: Sides[Path]
+    is_guessed: bool
 
     async def trace(self, pairs: SourcePairs) -> SourcePairs:
         """Return the pairs, with the `effects` of each affected one."""
@@ -80,7 +77,7 @@ class EditTracer(Frozen):
                 effects = replace(effects, shown=effects.shown | others, changes_only_charts=False)
             elif others and (edited := await self._run(select_edited, sorted(others))):
                 effects = replace(effects, changes_only_charts=False)
-                is_guessed = self.dispatch.is_guessed and not pair.source.has_manifest
+                is_guessed = self.is_guessed and not pair.source.has_manifest
                 if changes_values or is_guessed or pair.source.pipeline:
                     effects = replace(effects, unseen=effects.unseen | edited)
             traced.append(replace(pair, effects=effects))
@@ -149,9 +146,7 @@ class EditTracer(Frozen):
 
     async def _run[T](self, step: Callable[[Sides[Path], list[str]], T], paths: list[str]) -> T:
         """Call `step` in the sandbox. The targets of a chart share the result."""
-        key = digest("edits", step.__name__, repr(self.roots), paths)
-        run = partial(self.tools.isolation.run, step, self.roots, paths)
-        return await self.tools.run_cache.get_or_create(self.dispatch.plan_id, key, run)
+        return await self.services.run_once(step, self.roots, paths)
 
 
 def _select_shown(pair: SourcePair, files: Mapping[str, ChartFile]) -> frozenset[str]:

@@ -29,10 +29,13 @@ from foretell.kubernetes.helm.live_secrets import (
 )
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.inputs import InputFinder
-from foretell.kubernetes.source_agents.agent import OpenSide, SourceAgent
+from foretell.kubernetes.source_agents.agent import SourceAgent
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.source_agents.readers import is_deployer
 from foretell.kubernetes.source_agents.render import add_output, render_source
+from foretell.kubernetes.source_agents.side import WalkSide
+from foretell.kubernetes.source_agents.target import OpenSide, OpenTarget, make_walk_side
+from foretell.kubernetes.source_agents.walk.state import WalkRequest
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import (
     RenderedObject,
@@ -85,7 +88,6 @@ class HelmAgent(SourceAgent[HelmConfig]):
     unrecorded_keys = frozenset({"kubeconfig", "timeout"})
     config_reader = CONFIG
     subject = "the chart"
-    shares_results = True
     shows_values = True
     unknown_current_hint = (
         "record the current version, compare with a base revision, or set a kubeconfig"
@@ -109,7 +111,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
             message = f"{error.cause}\n{_PLACEHOLDER_HINT}"
             raise RendererError(message, reason=error.reason, prefix=error.prefix) from None
 
-    async def open_side(self, side: ConfiguredSide[HelmConfig]) -> OpenSide:
+    async def open_side(self, side: ConfiguredSide[HelmConfig]) -> OpenSide[HelmConfig]:
         """Check out the chart, or for a chart that is pulled, the files with its values."""
         config = side.config
         # Rendering takes a DirectoryConfig. HelmConfig has already validated these fields.
@@ -121,15 +123,17 @@ class HelmAgent(SourceAgent[HelmConfig]):
             follow=False,
         )
         if (reference := make_chart_reference(config)) is not None:
-            return await self._open_remote_chart(side, reference, settings)
-
-        location = {"repo_url": config.repo_url, "revision": config.revision}
-        opened = await self.check_out(side, settings.model_copy(update=location))
-        return replace(opened, notes=(*opened.notes, *_diagnose_submodules(opened.checkout)))
+            opened = await self._open_remote_chart(side, reference, settings)
+        else:
+            location = {"repo_url": config.repo_url, "revision": config.revision}
+            opened = await self.check_out(side, settings.model_copy(update=location))
+            opened = replace(opened, notes=(*opened.notes, *_diagnose_submodules(opened.checkout)))
+        name = str(side.raw.deployment.get("slug", "release"))
+        return replace(opened, default_name=name, placeholders=side.placeholders)
 
     async def _open_remote_chart(
         self, side: ConfiguredSide[HelmConfig], reference: ChartReference, settings: DirectoryConfig
-    ) -> OpenSide:
+    ) -> OpenSide[HelmConfig]:
         config = side.config
         repository = side.raw.checkout  # the one with the inventory and the values files, if any
         is_fetched_by_server = repository and repository.url  # a local checkout has only a path
@@ -148,28 +152,25 @@ class HelmAgent(SourceAgent[HelmConfig]):
         planned = self.checkouts.planned
         root = await planned.check_out(repository) if repository else get_scratch_directory()
         checkout = CheckoutTree(root, reference.name)
-        dispatch = side.context
-        context = replace(self.make_context(checkout, settings, dispatch), own_chart=reference)
-        if dispatch.mode is ComparisonMode.VERSIONS:
+        services = self.make_services(side.context)
+        walked = make_walk_side(side, settings, root, services, own_chart=reference)
+        if side.context.mode is ComparisonMode.VERSIONS:
             # Between revisions, a failed pull falls back to a diff of the files. Here, it can't.
-            await context.pull_or_fail(reference)
-        return OpenSide(checkout, context, links_files=bool(repository))
+            await walked.context.pull_or_fail(reference)
+        return OpenSide(config, checkout, walked, links_files=bool(repository))
 
     async def list_sources(
-        self,
-        sides: ConfiguredSides[HelmConfig],
-        opened: Sides[OpenSide],
-        finder: InputFinder | None,
+        self, target: OpenTarget[HelmConfig], finder: InputFinder | None
     ) -> Sides[Sequence[ObjectSource]]:
         """Return one source for each side: the release."""
-        return sides.combine(opened, lambda side, files: [self._make_source(side, files)])
+        return target.sides.map(lambda side: [self._make_source(side, target.walk)])
 
-    def _make_source(self, side: ConfiguredSide[HelmConfig], opened: OpenSide) -> ObjectSource:
+    def _make_source(self, side: OpenSide[HelmConfig], request: WalkRequest) -> ObjectSource:
         config = side.config
-        dispatch = side.context
-        reference = opened.context.own_chart
+        access = side.walked.context.access
+        reference = access.own_chart
         release = Release(
-            RemoteChart.from_reference(reference) if reference else GitPath(opened.checkout.path),
+            RemoteChart.from_reference(reference) if reference else GitPath(side.checkout.path),
             _choose_release_name(side),
             config.namespace,
             (*map(GitPath, config.values_files), config.values),
@@ -177,11 +178,11 @@ class HelmAgent(SourceAgent[HelmConfig]):
             set_files={key: GitPath(path) for key, path in config.set_files.items()},
             # Test hooks are rendered in two cases: a live release lists them, so they would look
             # deleted, and a rule that can block the merge must see what `helm test` would create.
-            skips_tests=config.kubeconfig is None and not dispatch.has_mandatory_rules,
+            skips_tests=config.kubeconfig is None and not request.has_mandatory_rules,
             deployer_rules=HELM,
             is_installed_by_ci=True,
-            has_variants=dispatch.has_mandatory_rules,
-            pulls_dependencies=self.tools.settings.allows_unlisted_sources,
+            has_variants=request.has_mandatory_rules,
+            pulls_dependencies=access.allows_unlisted,
         )
         rules = ReleaseObjects(
             HELM.with_pruning(config.prune), helm_release=(release.namespace, release.name)
@@ -190,22 +191,21 @@ class HelmAgent(SourceAgent[HelmConfig]):
         return ObjectSource(None, spec, rules, settings=_describe_config(config, reference))
 
     async def add_deployed(
-        self, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig], context: RenderContext
+        self, pairs: SourcePairs, head: OpenSide[HelmConfig], walked: WalkSide
     ) -> SourcePairs | None:
         """Add the live release as the base, if the config has a kubeconfig."""
-        side = sides.head_or_base
         pair = pairs.root
-        if side.config.kubeconfig is None or pair.head is None:
+        if head.config.kubeconfig is None or pair.head is None:
             return None
 
         with mask_errors(prefix=BASE_ERROR_PREFIX):
             binary = await get_helm(self.tools)
             network = Network.from_settings(self.tools.settings)
-            live = await read_live_release(binary, _choose_release_name(side), side.config, network)
+            live = await read_live_release(binary, _choose_release_name(head), head.config, network)
         if live is None:
             return None
 
-        live_pair = await _pair_with_live_release(pair.head, live, side, context)
+        live_pair = await _pair_with_live_release(pair.head, live, head, walked)
         return replace(pairs, pairs=[live_pair], has_base=True)
 
     def add_diagnostics(self, diff: Done, root: Render) -> Done:
@@ -237,12 +237,12 @@ def _describe_config(config: HelmConfig, reference: ChartReference | None) -> Js
     return shown | ({"chart": reference.name} if reference else {})
 
 
-def _choose_release_name(side: ConfiguredSide[HelmConfig]) -> str:
-    return side.config.release_name or str(side.raw.deployment.get("slug", "release"))
+def _choose_release_name(side: OpenSide[HelmConfig]) -> str:
+    return side.config.release_name or side.default_name
 
 
 async def _pair_with_live_release(
-    head: Render, live: LiveRelease, side: ConfiguredSide[HelmConfig], context: RenderContext
+    head: Render, live: LiveRelease, side: OpenSide[HelmConfig], walked: WalkSide
 ) -> SourcePair:
     """Return a pair of the live release, with its secrets masked, and the head's render.
 
@@ -258,7 +258,7 @@ async def _pair_with_live_release(
     # change. But if the secrets have changed, the checksum really changes, and must be shown.
     second_render = head.second_render
     if has_same_secrets(live.values, side.config.values, side.placeholders):
-        second_render = await _render_with_other_placeholders(head.source, side, context)
+        second_render = await _render_with_other_placeholders(head.source, side, walked)
 
     crds = {manifest.key for manifest in head.objects if manifest.is_in_crds}
     head = replace(
@@ -269,6 +269,7 @@ async def _pair_with_live_release(
     if live.note:
         head = replace(head, notes=(*head.notes, Diagnostic(Reason.NOTE, live.note)))
 
+    context = walked.context
     masked_text = await context.tools.isolation.run(
         mask_live_secrets, live.text, join_documents(head.objects), side.placeholders
     )
@@ -280,14 +281,15 @@ async def _pair_with_live_release(
 
 
 async def _render_with_other_placeholders(
-    source: ObjectSource, side: ConfiguredSide[HelmConfig], context: RenderContext
+    source: ObjectSource, side: OpenSide[HelmConfig], walked: WalkSide
 ) -> Sequence[RenderedObject]:
     release = source.helm_release
     assert release
     *values_files, _inline_values = release.values
     layers = (*values_files, swap_placeholders(side.config.values, side.placeholders))
     spec = DeploySpec((replace(release, values=layers),), side.config.namespace)
-    render = await render_source(context, replace(source, spec=spec))
+    render = await render_source(walked, replace(source, spec=spec))
+    context = walked.context
 
     # Swap the plain copies back, so that only the derived fields differ from the first render.
     text = await context.tools.isolation.run(

@@ -12,15 +12,14 @@ from foretell.frozen import replace
 from foretell.kubernetes.source_agents.cascade import Cascade
 from foretell.kubernetes.source_agents.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.source_agents.render import render_source, run_batches
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.sources.problems import RaisedError
-from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.system.tool_log import explain_tools
 
 
 def list_installs(
-    pairs: SourcePairs, cascade: Cascade, dispatch: DispatchContext
+    pairs: SourcePairs, cascade: Cascade, *, has_mandatory_rules: bool
 ) -> list[SourcePair]:
     """Return the new Helm releases that may render differently as an install."""
     installs = []
@@ -32,17 +31,17 @@ def list_installs(
         may_differ = any(chart.tells_install_from_upgrade for chart in render.charts)
         has_failed = any(isinstance(problem.cause, RaisedError) for problem in render.problems)
         # `may_differ` is a heuristic, which a rule that can block the merge must not rely on.
-        if may_differ or has_failed or dispatch.has_mandatory_rules:
+        if may_differ or has_failed or has_mandatory_rules:
             installs.append(pair)
     return installs
 
 
 async def render_installs(
-    pairs: SourcePairs, installs: Sequence[SourcePair], context: RenderContext
+    pairs: SourcePairs, installs: Sequence[SourcePair], side: WalkSide
 ) -> SourcePairs:
     """Replace the head's render of each of these releases with its render as an install."""
     replacements = {}
-    async for pair, install in run_batches(partial(_render_install, context), installs):
+    async for pair, install in run_batches(partial(_render_install, side), installs):
         # The walk's render shows the release's next upgrade, so policy rules get its objects too,
         # as variants. An error that only the upgrade has doesn't fail the install.
         upgrade = pair.head_or_base
@@ -58,7 +57,7 @@ async def render_installs(
     return replace(pairs, pairs=updated)
 
 
-async def _render_install(context: RenderContext, pair: SourcePair) -> Render:
+async def _render_install(side: WalkSide, pair: SourcePair) -> Render:
     source = pair.source
     release = pair.source.helm_release
     assert release
@@ -66,5 +65,5 @@ async def _render_install(context: RenderContext, pair: SourcePair) -> Render:
 
     spec = replace(source.spec, sources=(replace(release, is_install=True),))
     with explain_tools("a new release may render differently as an install"):
-        render = await render_source(context, replace(source, spec=spec))
+        render = await render_source(side, replace(source, spec=spec))
     return replace(render, source=source)

@@ -11,22 +11,22 @@ from collections.abc import Mapping
 from foretell.frozen import replace
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.source_agents.render import render_source
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.system.isolation.process import LimitExceeded
 from foretell.system.tool_log import explain_tools
 
 
-async def add_origins(pairs: SourcePairs, context: RenderContext) -> SourcePairs:
-    """Give each new or edited object its file. `context` is that of the head."""
-    finder = _OriginFinder(pairs, replace(context.reset_limit(), tracks_origins=True))
+async def add_origins(pairs: SourcePairs, side: WalkSide) -> SourcePairs:
+    """Give each new or edited object its file. `side` is the head."""
+    finder = _OriginFinder(pairs, side.reset_limit().with_origins(tracks_origins=True))
     with explain_tools("again, to find the file of a changed object"):
         return replace(pairs, pairs=[await finder.add_files(pair) for pair in pairs.pairs])
 
 
 class _OriginFinder:
-    def __init__(self, pairs: SourcePairs, context: RenderContext) -> None:
-        self._context = context
+    def __init__(self, pairs: SourcePairs, side: WalkSide) -> None:
+        self._side = side
         self._renders_by_deployers = {render.source.deployers: render for render in pairs.head}
         self._files_by_source: dict[ObjectSource, Mapping[tuple[str, ...], str]] = {}
 
@@ -64,7 +64,7 @@ class _OriginFinder:
 
     async def _track_origins(self, source: ObjectSource) -> Mapping[tuple[str, ...], str]:
         try:
-            tracked = await render_source(self._context, source)
+            tracked = await render_source(self._side, source)
         except LimitExceeded:  # tracking is slower, and the report can do without a file's name
             return {}
         return {manifest.key: manifest.file for manifest in tracked.objects}

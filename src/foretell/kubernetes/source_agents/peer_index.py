@@ -20,6 +20,7 @@ from foretell.kubernetes.source_agents.pairs import SourcePair, SourcePairs, lis
 from foretell.kubernetes.source_agents.walk.related import list_manifests
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.model.inputs.inventory import CompareSettings
+from foretell.secrets.names import SecretNames
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.isolation.sandbox import Isolation
 
@@ -87,7 +88,7 @@ async def _list_keys(
 
 
 async def collect_secrets(
-    pairs: Iterable[SourcePair], settings: CompareSettings, isolation: Isolation
+    pairs: Iterable[SourcePair], names: SecretNames, isolation: Isolation
 ) -> frozenset[str]:
     """Return the secrets in the rendered objects and values, and in skipped Secrets."""
     renders = [render for pair in pairs for render in pair]
@@ -100,6 +101,7 @@ async def collect_secrets(
     ]
     if not (objects or values):
         return frozenset()
+    settings = CompareSettings(mask_names=names.mask, show_names=names.show)
     cluster = ClusterInput([], settings, list(objects.values()), related_values=values)
     return await isolation.run(_list_secrets, cluster)
 

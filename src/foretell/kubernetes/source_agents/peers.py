@@ -28,6 +28,7 @@ target's diff gets only the objects that its own change *carries along*:
 from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass
 from functools import cached_property, partial
+from pathlib import Path
 from typing import NamedTuple
 
 from foretell.errors import AgentRejected
@@ -35,7 +36,7 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.argocd.application_sets.clusters import may_use_clusters
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.flux.references import list_references
-from foretell.kubernetes.inputs import InputFinder, encode
+from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.source_agents.cascade import follow_cascade
 from foretell.kubernetes.source_agents.duplicates import find_conflicts
 from foretell.kubernetes.source_agents.pairs import (
@@ -52,21 +53,18 @@ from foretell.kubernetes.source_agents.peer_index import (
     collect_secrets,
     select_related,
 )
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.source_agents.walk.cluster_facts import ClusterFacts
 from foretell.kubernetes.source_agents.walk.loop import Walk, walk_sources
-from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.kubernetes.source_agents.walk.state import WalkRequest
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.digest import digest
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import RunCache
 
 _ObjectKey = tuple[str, ...]
 _Sources = Sides[Sequence[ObjectSource]]
-_GITOPS_SETTINGS = ("repo_aliases", "branch", "allowed_sources", "clusters", "plugins", "follow")
 
 
 class _Keys(NamedTuple):
@@ -75,11 +73,18 @@ class _Keys(NamedTuple):
 
 
 class OpenPath(Frozen):
-    """A listed path's config, and its sources in each revision that has it."""
+    """A listed path's settings, and its sources in each revision that has it."""
 
     path: str
-    config: DirectoryConfig
+    side: WalkSide
     sources: _Sources
+
+
+class OpenCluster(Frozen):
+    """The listed paths of a cluster. `key_content` identifies them, as there can be hundreds."""
+
+    paths: Sequence[OpenPath]
+    key_content: str
 
 
 class _WalkedCluster(Frozen):
@@ -109,14 +114,14 @@ class ClusterWalker:
     """Walks the sources of one target together with its peers.
 
     Attributes:
-        paths: The cluster's paths, including that of the target.
-        own_contexts: Those of the target's sides.
+        cluster: The cluster's paths, including the target's `own_path`.
     """
 
-    paths: Sequence[OpenPath]
-    own_contexts: Sides[RenderContext]
+    cluster: OpenCluster
+    own_path: str
+    own_sides: Sides[WalkSide]
     finder: InputFinder
-    dispatch: DispatchContext
+    request: WalkRequest
     cache: RunCache
 
     async def walk(self, own: _Sources, *, may_share: bool) -> Walk | None:
@@ -127,7 +132,7 @@ class ClusterWalker:
         """
         try:
             if may_share:
-                cluster = await self._get_shared_walk(own)
+                cluster = await self._get_shared_walk()
                 if cluster is None:
                     return None
                 if walk := await self._walk_beside(own, cluster):
@@ -137,47 +142,35 @@ class ClusterWalker:
             return None
 
     @cached_property
-    def _contexts(self) -> Sides[RenderContext]:
-        """The contexts of both revisions. The peers have both, even if the target doesn't."""
-        own = self.own_contexts
-        contexts = Sides(
-            own.base or replace(own.head_or_base, root=self.finder.changes.base),
-            own.head or replace(own.head_or_base, root=self.finder.changes.head),
+    def _sides(self) -> Sides[WalkSide]:
+        """Both revisions. The peers have both, even if the target doesn't."""
+        own = self.own_sides
+        changes = self.finder.changes
+        sides = Sides(
+            own.base or _with_root(own.head_or_base, changes.base),
+            own.head or _with_root(own.head_or_base, changes.head),
         )
-        if own.head_or_base.config.follow:
-            return contexts
+        if own.head_or_base.gitops.follow:
+            return sides
         # The `helm` agent has no settings for Flux and Argo CD objects.
-        return contexts.map(partial(_with_gitops_settings, self.paths[0].config))
+        return sides.map(partial(_with_gitops_settings, self.cluster.paths[0].side))
 
-    async def _get_shared_walk(self, own: _Sources) -> _WalkedCluster | None:
-        """Return the walk of all paths, or None if they exceed a limit. Both are cached."""
-
-        async def walk_all_paths() -> _WalkedCluster | None:
-            try:
-                walk = await self._walk_roots(_Sources(None, [_make_empty_root(own)]), self.paths)
-            except AgentRejected:
-                return None
-            return await self._index(walk)
-
-        dispatch = self.dispatch
-        settings = [
-            (context.settings_key, context.config.clusters, context.config.cluster_secrets)
-            for context in self._contexts
-        ]
-        flags = dispatch.plans_all, dispatch.has_mandatory_rules, dispatch.needs_all_objects
-        inputs = dispatch.revisions, dispatch.compare, dispatch.assumes_sources, flags, settings
-        key = digest("walk", dispatch.hints.cluster_key, encode(inputs))
-        return await self.cache.get_or_create(dispatch.plan_id, key, walk_all_paths)
+    async def _get_shared_walk(self) -> _WalkedCluster | None:
+        sides = self._sides.map(_without_own_chart)
+        plan_id = sides.head_or_base.context.services.plan_id
+        return await self.cache.call(
+            plan_id, _walk_all_paths, self.cluster, sides, self.finder, self.request
+        )
 
     async def _walk_beside(self, own: _Sources, cluster: _WalkedCluster) -> Walk | None:
         """Walk only the target. Return None unless the cluster's walk has all that it needs."""
-        path = self.dispatch.hints.own_path
+        path = self.own_path
         as_listed = [entry.pair for entry in cluster.listed if entry.path == path]
         has_deployers = any(pair.source.has_manifest for pair in as_listed)
         if has_deployers or cluster.pairs.root.problems:
             return None
 
-        walk = await self._walk_roots(own, paths=(), facts=cluster.facts.for_one_path())
+        walk = await self._walk(own, paths=(), facts=cluster.facts.for_one_path())
         # The cluster's walk has selected the related sources for the objects of the path.
         if _list_affected_texts(walk.pairs.pairs) != _list_affected_texts(as_listed):
             return None
@@ -194,36 +187,23 @@ class ClusterWalker:
 
     async def _walk_in_place(self, own: _Sources) -> Walk:
         """Walk the cluster with the target's own sources in place of its path."""
-        peers = [path for path in self.paths if path.path != self.dispatch.hints.own_path]
-        walk = await self._walk_roots(own, peers)
+        peers = [path for path in self.cluster.paths if path.path != self.own_path]
+        walk = await self._walk(own, peers)
 
         whole = walk.pairs
         own_pairs = [whole.root]
-        if self.own_contexts.head_or_base.config.follow:
+        if self.own_sides.head_or_base.gitops.follow:
             own_pairs = [pair for pair in whole.pairs if _find_path(pair) is None]
-        pairs = await self._add_peers(replace(whole, pairs=own_pairs), own, await self._index(walk))
+        pairs = await self._add_peers(replace(whole, pairs=own_pairs), own, await _index(walk))
         return walk._replace(pairs=pairs)
 
-    async def _walk_roots(
+    async def _walk(
         self, own: _Sources, paths: Iterable[OpenPath], facts: ClusterFacts | None = None
     ) -> Walk:
-        base = list(own.base or [_make_empty_root(own)])
-        head = list(own.head or [_make_empty_root(own)])
-        for path in paths:
-            base += _place_under(path.path, path.sources.base or ())
-            head += _place_under(path.path, path.sources.head or ())
-        contexts = self._contexts.map(RenderContext.reset_limit)
+        sides = self._sides.map(WalkSide.reset_limit)
         return await walk_sources(
-            _Sources(base, head), contexts, self.finder, self.dispatch, facts=facts
+            _list_roots(own, paths), sides, self.finder, self.request, facts=facts
         )
-
-    async def _index(self, walk: Walk) -> _WalkedCluster:
-        pairs = walk.pairs.pairs
-        listed = [IndexedPair(pair, path) for pair in pairs if (path := _find_path(pair))]
-        secrets = await collect_secrets(
-            [entry.pair for entry in listed], self.dispatch.compare, self.finder.isolation
-        )
-        return _WalkedCluster(walk.pairs, walk.facts, listed, secrets)
 
     async def _add_peers(
         self, pairs: SourcePairs, own: _Sources, cluster: _WalkedCluster
@@ -232,8 +212,7 @@ class ClusterWalker:
         own_keys = _collect_keys(pairs.pairs)
         peer_pairs = [entry.pair for entry in cluster.listed]
         carried = _find_moved(own_keys, peer_pairs)
-        own_path = self.dispatch.hints.own_path
-        others = [entry.pair for entry in cluster.listed if entry.path != own_path]
+        others = [entry.pair for entry in cluster.listed if entry.path != self.own_path]
         conflicts = [obj for obj in find_conflicts(pairs, others) if obj.key not in carried]
         conflicting = {obj.key for obj in conflicts}
         overwritten = (conflicting - own_keys.base) & _collect_keys(others).base
@@ -256,13 +235,43 @@ class ClusterWalker:
     async def _select_related(
         self, pairs: SourcePairs, cluster: _WalkedCluster, *, omitted: Set[_ObjectKey]
     ) -> list[SourcePair]:
-        if self.dispatch.plans_all:
+        if self.request.plans_all:
             related = [entry.pair for entry in cluster.listed]
         else:
             related = await select_related(pairs, cluster.listed, self.finder)
         keys = _collect_keys(related)
         remaining = (keys.base | keys.head) - omitted
         return [_select_objects(pair, remaining) for pair in related]
+
+
+async def _walk_all_paths(
+    cluster: OpenCluster, sides: Sides[WalkSide], finder: InputFinder, request: WalkRequest
+) -> _WalkedCluster | None:
+    """Return the walk of all paths, or None if they exceed a limit."""
+    roots = _list_roots(_Sources(None, [_make_empty_root(cluster.paths[0].sources)]), cluster.paths)
+    try:
+        walk = await walk_sources(roots, sides.map(WalkSide.reset_limit), finder, request)
+    except AgentRejected:
+        return None
+    return await _index(walk)
+
+
+def _list_roots(own: _Sources, paths: Iterable[OpenPath]) -> _Sources:
+    base = list(own.base or [_make_empty_root(own)])
+    head = list(own.head or [_make_empty_root(own)])
+    for path in paths:
+        base += _place_under(path.path, path.sources.base or ())
+        head += _place_under(path.path, path.sources.head or ())
+    return _Sources(base, head)
+
+
+async def _index(walk: Walk) -> _WalkedCluster:
+    listed = [IndexedPair(pair, path) for pair in walk.pairs.pairs if (path := _find_path(pair))]
+    context = walk.side.context
+    secrets = await collect_secrets(
+        [entry.pair for entry in listed], context.settings.secret_names, context.tools.isolation
+    )
+    return _WalkedCluster(walk.pairs, walk.facts, listed, secrets)
 
 
 def _make_empty_root(own: _Sources) -> ObjectSource:
@@ -294,9 +303,27 @@ def _list_affected_texts(pairs: Iterable[SourcePair]) -> set[str]:
     return {obj.text for obj in head or list_objects(pair.base for pair in affected if pair.base)}
 
 
-def _with_gitops_settings(config: DirectoryConfig, context: RenderContext) -> RenderContext:
-    settings = {name: getattr(config, name) for name in _GITOPS_SETTINGS}
-    return replace(context, config=context.config.model_copy(update=settings))
+def _with_root(side: WalkSide, root: Path) -> WalkSide:
+    return replace(side, context=replace(side.context, root=root))
+
+
+def _with_gitops_settings(peer: WalkSide, side: WalkSide) -> WalkSide:
+    context = side.context
+    access = replace(
+        peer.context.access,
+        assumes_sources=context.access.assumes_sources,
+        is_listed=context.access.is_listed,
+        own_chart=context.access.own_chart,
+    )
+    settings = replace(context.settings, plugins=peer.context.settings.plugins)
+    gitops = replace(side.gitops, follow=peer.gitops.follow, clusters=peer.gitops.clusters)
+    return WalkSide(replace(context, access=access, settings=settings), gitops)
+
+
+def _without_own_chart(side: WalkSide) -> WalkSide:
+    """Return the side of a target that pulls its chart as that of any other, to share a walk."""
+    context = replace(side.context, access=replace(side.context.access, own_chart=None))
+    return replace(side, context=context).with_origins(tracks_origins=True)
 
 
 def _find_moved(own: _Keys, peer_pairs: Sequence[SourcePair]) -> set[_ObjectKey]:

@@ -28,13 +28,13 @@ from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.resource_sets import read_resource_set
 from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.helm.render import ChartError
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.objects.identity import GroupKind
 from foretell.kubernetes.sources.allow_lists import UndeclaredField
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import FluxCheck, RaisedError, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, find_placeholders
 from foretell.reasons import Reason
+from foretell.system.cache_keys import encode
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2
 """Limits all specs together, because each has its own copy of the values that it refers to."""

@@ -16,9 +16,9 @@ from foretell.errors import (
     NotRenderable,
 )
 from foretell.frozen import replace
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render
 from foretell.kubernetes.source_agents.readers import make_problem
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub, restore_crd
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.pointers import FailedWithPlaceholder, select_pointers
@@ -36,6 +36,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.prose import compose
 from foretell.reasons import Reason
+from foretell.system.cache_keys import encode
 from foretell.system.isolation.sandbox import Isolation
 
 _BATCH_SIZE = 8
@@ -44,7 +45,7 @@ _MAX_DEPTH = 20
 """A longer chain of deployers is treated as a cycle."""
 
 
-async def render_source(context: RenderContext, source: ObjectSource) -> Render:
+async def render_source(side: WalkSide, source: ObjectSource) -> Render:
     """Return the objects of a source, and a render problem for each of its errors.
 
     Raises AgentUnavailable and MachineFailure, which aren't about the source.
@@ -63,9 +64,12 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     )
     try:
         for index, source_spec in enumerate(spec.sources):
-            apis = _get_cluster_apis(context, source_spec, source.cluster)
+            apis = _get_cluster_apis(side, source_spec, source.cluster)
+            context = replace(
+                side.context, options=replace(side.context.options, cluster_apis=apis)
+            )
             try:
-                output = await replace(context, cluster_apis=apis).render(source_spec)
+                output = await context.render(source_spec)
             except NotRenderable as error:  # the spec's other directories and charts still count
                 output = RenderResult(problems=(RenderProblem.from_error(error),))
             problems = tuple(replace(problem, source_index=index) for problem in output.problems)
@@ -94,11 +98,11 @@ def _make_failure(source: ObjectSource, spec: DeploySpec, error: ForetellError) 
 
 
 def _get_cluster_apis(
-    context: RenderContext, source_spec: SourceSpec, cluster: str
+    side: WalkSide, source_spec: SourceSpec, cluster: str
 ) -> tuple[str, ...] | None:
     # A chart in a kustomization gets the cluster's APIs only under Argo CD, whose sources aren't
     # a `Directory`: `parseKustomizeBuildOptions` in util/kustomize/kustomize.go (Argo CD 3.5.13).
-    return None if isinstance(source_spec, Directory) else context.crd_apis.get(cluster, ())
+    return None if isinstance(source_spec, Directory) else side.crd_apis.get(cluster, ())
 
 
 def _add_placeholders(render: Render, spec: DeploySpec) -> Render:
@@ -131,7 +135,7 @@ async def add_output(
     # An object without a file is attributed to its deployer's file. But if kustomize hasn't tracked
     # origins, the file stays empty, so that `origins.py` can look it up later.
     has_only_charts = all(isinstance(source_spec, Release) for source_spec in spec.sources)
-    has_origins = context.tracks_origins or has_only_charts
+    has_origins = context.options.tracks_origins or has_only_charts
     default_file = source.deployer.file if source.deployer and has_origins else ""
 
     async def read(documents: Sequence[YamlDocument]) -> SourceObjects:

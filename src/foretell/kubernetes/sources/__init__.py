@@ -9,5 +9,6 @@ interface for rendering one. A source goes through these steps:
    Sandboxed code requests further repositories and files as in `steps.py`.
 3. `reading.py` parses the documents into objects, and substitutes Flux's variables.
 
-Start reading at `specs.py`, which defines the types of sources.
+Start reading at `specs.py`, which defines the types of sources. `settings.py` has all other inputs
+of a render.
 """

@@ -69,9 +69,8 @@ class DirectoryConfig(BaseModel):
     A subclass must be passed to `make_config_reader`, and add its fields to these class variables.
 
     Attributes:
-        source_fields: Python names of the fields that affect a render only by being copied into a
-            source (see `specs.py`). The render cache leaves them out of its settings key, so two
-            configs that differ only in `path` still share the render of a chart.
+        source_fields: Python names of the fields that describe the source. A report shows their
+            diff if it can't be rendered.
         version_keys: YAML keys whose templates can use the whole version of a plan request.
         protected_fields: YAML paths that a plan request must not influence on a server, because
             they select files, URLs or namespaces. Any other field is silently unprotected.

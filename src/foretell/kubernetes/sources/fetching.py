@@ -9,13 +9,13 @@ cluster may have access that Foretell lacks.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, NotRenderable
+from foretell.frozen import Frozen
 from foretell.kubernetes.helm.cache import unpack_artifact
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
@@ -26,7 +26,6 @@ from foretell.kubernetes.sources.allowed_sources import (
     authorize_file,
     choose_repository,
 )
-from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.error_messages import describe_fetch_error
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import (
@@ -35,14 +34,12 @@ from foretell.kubernetes.sources.remotes import (
     is_other_revision,
     to_chart_reference,
 )
-from foretell.kubernetes.sources.shared_state import SharedRenderState
+from foretell.kubernetes.sources.services import RenderServices
+from foretell.kubernetes.sources.settings import SourceAccess
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.digest import digest
-from foretell.model.inputs.context import Checkout
-from foretell.model.results.round_facts import RemoteVersion
 from foretell.prose import compose
 from foretell.reasons import Reason
-from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.net.allowed_servers import Network
 from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import parse_url_or_path
@@ -51,29 +48,20 @@ MAX_REMOTES = 50
 """The most remote repositories and files that a renderer may fetch for one source."""
 
 
-@dataclass(slots=True)
-class SourceFetcher:
+class SourceFetcher(Frozen):
     """Provides the files for the renders of one revision. This is the base of `RenderContext`.
 
     Attributes:
         root: The checkout of the planned revision.
-        assumes_sources: Read other branches and tags of the planned repository from `root` too.
-        base: The revision before the pull request, if there is one.
-        own_chart: A chart that the agent's config names. It needs no entry in `allowedSources`.
-        _fetched: The version of each remote that was used, for the report.
     """
 
-    tools: AgentTools
-    checkouts: CheckoutProvider
-    shared_state: SharedRenderState
-    config: DirectoryConfig
+    services: RenderServices
     root: Path
-    plan_id: str = ""
-    _: KW_ONLY
-    assumes_sources: bool = False
-    base: Checkout | None = None
-    own_chart: ChartReference | None = field(default=None, repr=False)
-    _fetched: set[RemoteVersion] = field(default_factory=set)
+    access: SourceAccess
+
+    @property
+    def tools(self) -> AgentTools:
+        return self.services.tools
 
     async def fetch_checkout(self, source: Remote | RemoteChart) -> Path | bytes | RenderProblem:
         """Return a checkout, a packed chart or a file's content, or a failed fetch's problem."""
@@ -104,21 +92,21 @@ class SourceFetcher:
             revision = f"refs/heads/{revision}"
 
         async def fetch() -> Path:
-            tree = await self.checkouts.find(
-                ".", repo_url=url, revision=revision, checkout=None, plan_id=self.plan_id
+            tree = await self.services.checkouts.find(
+                ".", repo_url=url, revision=revision, checkout=None, plan_id=self.services.plan_id
             )
             return tree.root
 
         with wait_for_git():
             root = await self._fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
         short_commit = root.name[:7]  # a checkout is named after its commit
-        self._fetched.add(describe_remote(location, tag or short_commit))
+        self.services.fetched.add(describe_remote(location, tag or short_commit))
         return root
 
     async def _find_newest_tag(self, url: str, location: GitPath) -> str:
         """Return the newest tag in the location's range. Raises NotRenderable if there is none."""
         name = str(parse_url_or_path(url))
-        list_tags = partial(self.checkouts.list_tags, url, plan_id=self.plan_id)
+        list_tags = partial(self.services.checkouts.list_tags, url, plan_id=self.services.plan_id)
         with wait_for_git():
             tags = await self._fetch_once(name, ["tags", url], list_tags)
         # Flux skips a tag such as `v1.2`, and Argo CD reads it as 1.2.0.
@@ -132,9 +120,9 @@ class SourceFetcher:
     async def _unpack(self, artifact: RemoteChart, path: str) -> Path:
         """Return a directory with the files of an OCI artifact, from which `path` will be read."""
         archive = await self.pull(to_chart_reference(artifact), noun="an OCI artifact")
-        unpack = partial(self.tools.isolation.run, unpack_artifact, archive)
-        key = digest("unpack", str(archive))
-        root = await self.shared_state.fetches.get_or_create(self.plan_id, key, unpack)
+        root = await self.services.shared.fetches.call(
+            self.services.plan_id, self.tools.isolation.run, unpack_artifact, archive
+        )
         if not (root / path).exists() and (self.root / path).exists():
             raise NotRenderable(
                 f"{path} exists in this repository, but not in the published OCI artifact",
@@ -158,12 +146,9 @@ class SourceFetcher:
 
     def _choose_repository(self, location: GitPath) -> str | None:
         """Return the URL to fetch, or None if `location` is read from `root`."""
-        if self.assumes_sources and is_other_revision(location, self.config):
+        if self.access.assumes_sources and is_other_revision(location, self.access):
             return None
-        allows_unlisted = self.tools.settings.allows_unlisted_sources
-        return choose_repository(
-            location, self.config, allows_unlisted=allows_unlisted, root=self.root
-        )
+        return choose_repository(location, self.access, self.root)
 
     async def pull(self, reference: ChartReference, *, noun: str = "a chart") -> Path:
         """Return a packed chart, or raise NotRenderable with a message that calls it `noun`."""
@@ -176,10 +161,13 @@ class SourceFetcher:
         allowed = self._authorize_chart(reference)
         chart = allowed.reference
         key = [repr(chart), chart.url.user, chart.url.password]  # `repr` omits the credentials
-        key += [repr(allowed.is_listed), repr(self.base)]  # they decide on this machine's ones
+        key += [
+            repr(allowed.is_listed),
+            repr(self.access.base),
+        ]  # they decide on this machine's ones
         name = f"{noun} from {chart.url.server}"
         pulled = await self._fetch_once(name, key, partial(self._pull, allowed))
-        self._fetched.add(pulled.version)
+        self.services.fetched.add(pulled.version)
         return pulled
 
     async def pull_or_fail(self, reference: ChartReference) -> None:
@@ -188,38 +176,37 @@ class SourceFetcher:
 
     def _authorize_chart(self, reference: ChartReference) -> AllowedChart:
         """Add the config's credentials to a chart. Raises NotRenderable if it isn't allowed."""
-        configured = self.own_chart
+        configured = self.access.own_chart
         if configured and configured.is_same_chart(reference):
             # A pull request can point the config at any private chart, so that doesn't count as
             # listing it. `pull_chart` still uses credentials if a file of the base names the URL.
-            is_pull_request = bool(self.base)
+            is_pull_request = bool(self.access.base)
             return AllowedChart(configured, is_listed=not is_pull_request)
 
-        allows_unlisted = self.tools.settings.allows_unlisted_sources
-        return authorize_chart(reference, self.config, allows_unlisted=allows_unlisted)
+        return authorize_chart(reference, self.access)
 
     async def _pull(self, chart: AllowedChart) -> PulledChart:
         from foretell.kubernetes.helm.pull.puller import pull_chart  # slow to import
 
         return await pull_chart(
             self.tools,
-            self.checkouts,
+            self.services.checkouts,
             chart.reference,
-            plan_id=self.plan_id,
-            base=self.base,
+            plan_id=self.services.plan_id,
+            base=self.access.base,
             is_listed=chart.is_listed,
         )
 
     async def _download(self, file: RemoteFile) -> bytes:
         from foretell.system.net.download import Downloader  # slow to import
 
-        url = authorize_file(
-            file, self.config, allows_unlisted=self.tools.settings.allows_unlisted_sources
-        )
+        url = authorize_file(file, self.access)
         downloader = Downloader(Network.from_settings(self.tools.settings), MAX_OUTPUT_BYTES)
         name = f"files from {url.server}"
         content = await self._fetch_once(name, [file.url], lambda: downloader.read(url))
-        self._fetched.add(describe_remote(file, f"sha256:{sha256(content).hexdigest()[:12]}"))
+        self.services.fetched.add(
+            describe_remote(file, f"sha256:{sha256(content).hexdigest()[:12]}")
+        )
         return content
 
     async def _fetch_once[F: (Path, bytes, PulledChart, list[str])](
@@ -237,8 +224,8 @@ class SourceFetcher:
             except AgentError as error:
                 return RenderProblem(describe_fetch_error(error, name), Reason.NOT_FETCHED)
 
-        fetched = await self.shared_state.fetches.get_or_create(
-            self.plan_id, digest("fetch", key), try_fetch
+        fetched = await self.services.shared.fetches.get_or_create(
+            self.services.plan_id, digest("fetch", key), try_fetch
         )
         if isinstance(fetched, RenderProblem):
             raise NotRenderable(fetched.message, fetched.reason)

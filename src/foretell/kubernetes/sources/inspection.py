@@ -19,7 +19,6 @@ from foretell.kubernetes.sources.files.includes import find_includes
 from foretell.kubernetes.sources.remotes import (
     Remote,
     is_named_after_repository,
-    list_planned_urls,
     may_be_mirror,
 )
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -38,7 +37,7 @@ class SourceInspector(Frozen):
         """Return the inputs of a source."""
         if isinstance(source, Directory | Release) and (location := find_includes(source)):
             return await self._find_included_inputs(source, location)
-        return await self.context.shared_state.find_renderer(source).find_inputs(self, source)
+        return await self.context.services.shared.find_renderer(source).find_inputs(self, source)
 
     async def record[T](self, step: Callable[..., T], *args: object) -> tuple[Inputs, T | None]:
         """Run `step(reads, *args)` in the sandbox, and return the paths it read and its result.
@@ -68,10 +67,10 @@ class SourceInspector(Frozen):
         """
         # `record` would reuse the head's search for the base, and so miss a removed directory.
         root, path = self.context.root, location.path
-        parents = await self.finder.compute(f"{root}:{path}", _find_parents, root, path)
+        parents = await self.finder.compute(_find_parents, root, path)
 
         inputs = Inputs()
-        if len(parents) == 1 or is_named_after_repository(location, self.context.config):
+        if len(parents) == 1 or is_named_after_repository(location, self.context.access):
             for parent in parents:
                 in_parent, _ = await self.record(Reads.add_possible_inputs, f"{parent}/{path}")
                 inputs |= in_parent
@@ -109,13 +108,15 @@ class SourceInspector(Frozen):
         try:
             return self.context.is_in_planned_revision(location)
         except NotRenderable:  # the config doesn't list its URL or branch
-            return is_subpath and not (self.context.is_listed and self._seems_foreign(location))
+            return is_subpath and not (
+                self.context.access.is_listed and self._seems_foreign(location)
+            )
 
     def _seems_foreign(self, location: GitPath) -> bool:
         """Return whether a URL is neither one of this repository's, nor named like a mirror."""
-        config = self.context.config
-        is_unknown = bool(list_planned_urls(config)) and is_unlisted(location, config)
-        return is_unknown and not may_be_mirror(location, config)
+        access = self.context.access
+        is_unknown = bool(access.planned_urls) and is_unlisted(location, access)
+        return is_unknown and not may_be_mirror(location, access)
 
 
 def add_ignore_files(inputs: Inputs) -> Inputs:

@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl
 from foretell.errors import InvalidRequest, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.helm.config import ChartReference
-from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.kubernetes.sources.settings import SourceAccess
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.inputs.revision import is_pinned
 from foretell.model.results.round_facts import RemoteVersion
@@ -125,42 +125,42 @@ def describe_remote(source: Remote, resolved: str) -> RemoteVersion:
     return RemoteVersion(url, resolved, follows=revision or "(latest)")
 
 
-def is_other_revision(location: GitPath, config: DirectoryConfig) -> bool:
+def is_other_revision(location: GitPath, access: SourceAccess) -> bool:
     """Return whether a path is in the planned repository, but at another branch, tag or commit."""
-    branches = (config.branch,) if config.branch else ("main", "master")
+    branches = (access.branch,) if access.branch else ("main", "master")
     if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
         return False
     url = parse_source_url(location.url)
     if url is None:
         return False
-    return any(is_same_repository(url, planned) for planned in list_planned_urls(config))
+    return any(is_same_repository(url, planned) for planned in access.planned_urls)
 
 
-def is_sibling_repository(location: Remote, config: DirectoryConfig) -> bool:
+def is_sibling_repository(location: Remote, access: SourceAccess) -> bool:
     """Return whether a repository has the planned repository's host, but another name.
 
     If github.com/shop/deploy is planned, github.com/shop/charts is a sibling. A URL on another
     host may be a mirror, and one with the same name may be a fork.
     """
     url = parse_source_url(location.url)
-    planned = _parse_planned_urls(config)
+    planned = _parse_planned_urls(access)
     if url is None or url.host not in {other.host for other in planned}:
         return False
     names = {_repository_name(other) for other in planned}
     return _repository_name(url) not in names
 
 
-def may_be_mirror(location: GitPath, config: DirectoryConfig) -> bool:
+def may_be_mirror(location: GitPath, access: SourceAccess) -> bool:
     """Return whether a repository has the planned repository's name, but another host."""
     url = parse_source_url(location.url)
     if url is None:
         return False
     name = _repository_name(url)
-    planned = _parse_planned_urls(config)
+    planned = _parse_planned_urls(access)
     return any(other.host != url.host and _repository_name(other) == name for other in planned)
 
 
-def is_named_after_repository(location: GitPath, config: DirectoryConfig) -> bool:
+def is_named_after_repository(location: GitPath, access: SourceAccess) -> bool:
     """Return whether an OCI artifact's URL suggests that it's built from the planned repository.
 
     An example is oci://ghcr.io/shop/deploy-manifests, if github.com/shop/deploy is planned.
@@ -168,17 +168,12 @@ def is_named_after_repository(location: GitPath, config: DirectoryConfig) -> boo
     if location.archive is None:
         return False
     address = f"{location.archive.url}/{location.archive.name}".lower()
-    planned = _parse_planned_urls(config)
+    planned = _parse_planned_urls(access)
     return any(f"/{_repository_name(url).lower()}" in address for url in planned)
 
 
-def list_planned_urls(config: DirectoryConfig) -> list[str]:
-    """Return the known and the assumed URLs of the planned repository."""
-    return list(filter(None, (config.repo_url, *config.repo_aliases)))
-
-
-def _parse_planned_urls(config: DirectoryConfig) -> list[Url]:
-    return list(filter(None, map(parse_source_url, list_planned_urls(config))))
+def _parse_planned_urls(access: SourceAccess) -> list[Url]:
+    return list(filter(None, map(parse_source_url, access.planned_urls)))
 
 
 def _repository_name(url: Url) -> str:

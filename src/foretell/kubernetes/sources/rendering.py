@@ -4,13 +4,12 @@ A plan has one `RenderContext` for each of the two revisions that it compares. R
 context to fetch files, to run Helm, and to render nested sources. For example, the renderer of a
 kustomization with `helmCharts` calls `context.render` for each chart.
 
+A result depends only on the source, the checkout and the values in `settings.py`.
 If ten clusters deploy a chart with equal settings, a plan renders it once for each revision.
 """
 
 import tempfile
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import partial
+from collections.abc import Callable
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -22,78 +21,48 @@ from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES, get_helm
 from foretell.kubernetes.helm.render import HelmOutput, make_chart_error
 from foretell.kubernetes.helm.render_inputs import HelmInputs
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fetching import SourceFetcher
 from foretell.kubernetes.sources.files.includes import copy_with_includes, find_includes
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.specs import ArgoCluster, Directory, GitPath, Release, SourceSpec
-from foretell.model.digest import digest
-from foretell.model.inputs.inventory import COMPARE_ALL, CompareSettings
+from foretell.kubernetes.sources.settings import RenderOptions, RenderSettings
+from foretell.kubernetes.sources.specs import Directory, GitPath, Release, SourceSpec
+from foretell.model.results.round_facts import RemoteVersion
 from foretell.system.isolation.process import LimitExceeded
 from foretell.system.isolation.scratch import get_scratch_directory
 
 _MAX_SOURCES = 4000
 
 
-@dataclass(slots=True)
 class RenderContext(SourceFetcher):
-    """Renders the sources of one revision. Use `replace` to vary a setting.
+    """Renders the sources of one revision, whose checkout is `root`."""
 
-    It inherits `root` (the checkout), `config`, `tools`, `_fetched` and more from `fetching.py`.
-
-    Attributes:
-        compare: The diff settings, which include the names of the values to mask as secrets.
-        unresolved_variables: For the title of a Flux Kustomization, the variables that must stay
-            `${NAME}` in its objects, because one of the two revisions can't resolve them.
-        assumed_values: Paths of Helm values that CI sets, such as `("image", "tag")`. One revision
-            needs a placeholder for them, so both get it. Otherwise, the diff would show a change.
-        clusters: The clusters that are registered in Argo CD, or None if they're unknown.
-        is_listed: The target is in `discovery.apps`, which also states this repository's URLs.
-        finds_random_values: Render a chart twice if it may generate values, such as passwords.
-        tracks_origins: Make kustomize report the file that each object comes from.
-        crd_apis: For each cluster, the API versions that its CRDs add.
-        cluster_apis: The entry of `crd_apis` for the source being rendered. It's None if charts
-            don't get the cluster's APIs, as in a kustomization's `helmCharts`.
-    """
-
-    compare: CompareSettings = COMPARE_ALL
-    unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    assumed_values: tuple[tuple[str, ...], ...] = ()
-    clusters: Sequence[ArgoCluster] | None = None
-    is_listed: bool = False
-    finds_random_values: bool = True
-    tracks_origins: bool = False
-    crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    cluster_apis: tuple[str, ...] | None = ()
-    _shared_source_counter: Iterator[int] = field(default_factory=count)
-
-    @property
-    def settings_key(self) -> str:
-        """A cache key for the settings that affect a render, apart from its source and files."""
-        return encode(self.config.model_dump(exclude={*self.config.source_fields, "revision"}))
+    settings: RenderSettings
+    options: RenderOptions
 
     def reset_limit(self) -> RenderContext:
         """Return a copy with a new budget of `_MAX_SOURCES`. Other copies share one budget."""
-        return replace(self, _shared_source_counter=count())
+        return replace(self, services=replace(self.services, source_counter=count()))
 
     async def render(self, source: SourceSpec) -> RenderResult:
         """Return the objects of a source, or only a `RenderProblem` if it can't be fetched.
 
         Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
         """
-        if next(self._shared_source_counter) >= _MAX_SOURCES:
+        services = self.services
+        if next(services.source_counter) >= _MAX_SOURCES:
             raise AgentRejected(
                 f"cannot render more than {_MAX_SOURCES:,} directories and charts: "
                 "plan a smaller directory"
             )
 
-        output = await self.shared_state.renders.get_or_create(
-            self.plan_id, self._make_cache_key(source), lambda: self._try_render(source)
-        )
+        context = self
+        if isinstance(source, Release):  # Helm always names the files
+            context = replace(self, options=replace(self.options, tracks_origins=False))
+        output = await services.shared.renders.call(services.plan_id, context._try_render, source)
         if isinstance(output, LimitExceeded):
             raise output
-        self._fetched.update(output.remotes)  # a nested source's remotes are also its parent's
+        services.fetched.update(output.remotes)  # a nested source's remotes are also its parent's
         return output
 
     async def _try_render(self, source: SourceSpec) -> RenderResult | LimitExceeded:
@@ -103,37 +72,21 @@ class RenderContext(SourceFetcher):
         except LimitExceeded as error:
             return error
 
-    def _make_cache_key(self, source: SourceSpec) -> str:
-        """Return the key of a render. Add any new field that changes a renderer's output.
-
-        `clusters` and `crd_apis` reach a renderer only through `source` and `cluster_apis`.
-        `unresolved_variables` applies after the render.
-        """
-        inputs = (
-            self.settings_key,
-            encode((self.base, self.assumes_sources, self.is_listed, self.own_chart)),
-            encode((str(self.root), self.compare, source, self.cluster_apis)),
-            self.assumed_values,
-            self.finds_random_values,
-            self.tracks_origins and not isinstance(source, Release),  # Helm always names the files
-            self.own_chart and (self.own_chart.url.user, self.own_chart.url.password),
-        )
-        return digest("source", *inputs)
-
     async def _fetch_and_dispatch(self, source: SourceSpec) -> RenderResult:
         """Fetch a source, and pass it to the renderer of its type."""
         # The remotes are stored in the result, so that a cache hit reports them too.
-        context = replace(self, _fetched=set())
+        remotes = set[RemoteVersion]()
+        context = replace(self, services=replace(self.services, fetched=remotes))
         if isinstance(source, Directory | Release) and (location := find_includes(source)):
             output = await context._render_with_includes(source, location)
         else:
             # Only check that it can be fetched. The renderer gets the files from the cache.
             fetched = await context.fetch_checkout(source.location)
             if isinstance(fetched, RenderProblem):
-                return RenderResult(problems=(fetched,), remotes=frozenset(context._fetched))
-            output = await self.shared_state.find_renderer(source).render(context, source)
+                return RenderResult(problems=(fetched,), remotes=frozenset(remotes))
+            output = await self.services.shared.find_renderer(source).render(context, source)
 
-        output = replace(output, remotes=frozenset(context._fetched))
+        output = replace(output, remotes=frozenset(remotes))
         if self.is_in_planned_revision(source.location):
             return output
         return _clear_file_names(output, is_remote=lambda _: True)
@@ -166,9 +119,7 @@ class RenderContext(SourceFetcher):
 
     async def open_chart(self, name: str, path: Path) -> Chart:
         """Read a chart that already contains its dependencies, such as a pulled archive."""
-        info = await self.tools.derived.get_or_create(
-            digest("chart-content", str(path)), lambda: self.tools.isolation.run(read_chart, path)
-        )
+        info = await self.tools.derived.call(self.tools.isolation.run, read_chart, path)
         return Chart(name, path, None, info)
 
     async def run_helper_chart(self, chart: Chart, values: dict[str, Any]) -> HelmOutput:
@@ -180,19 +131,21 @@ class RenderContext(SourceFetcher):
             kube_version=None,
             api_versions=(),
             values=values,
-            timeout=self.config.timeout,
+            timeout=self.settings.timeout,
         )
         return await self.run_helm(inputs)
 
     async def run_helm(self, inputs: HelmInputs) -> HelmOutput:
         """Run `helm template`, cached by its inputs. Raises ChartError, with secrets masked."""
-        inputs = replace(inputs, finds_random_values=self.finds_random_values)
+        inputs = replace(inputs, finds_random_values=self.options.finds_random_values)
         binary = await get_helm(self.tools)
-        template = partial(self.shared_state.helm.template, self.tools, binary, inputs)
+        template = self.services.shared.helm.template
         try:
-            return await self.tools.cache.get_or_create(inputs.digest(binary), template)
+            return await self.tools.cache.call(template, self.tools, binary, inputs)
         except AgentRejected as error:
-            raise await make_chart_error(self.tools, error, inputs, self.compare) from None
+            raise await make_chart_error(
+                self.tools, error, inputs, self.settings.secret_names
+            ) from None
 
 
 def _clear_file_names(output: RenderResult, *, is_remote: Callable[[str], bool]) -> RenderResult:

@@ -6,8 +6,7 @@ A *source* is a directory, chart or file that renders to objects. Each deployer 
     chart = RemoteChart("https://charts.example.com", "web", "1.2.3")
     DeploySpec(sources=(Release(chart, name="web", namespace="shop"),), namespace="shop")
 
-All fields of a source are in the cache key of its render. Those that may contain credentials or
-secret values have `repr=False`.
+The fields that may contain credentials or secret values are left out of `repr`.
 """
 
 from collections.abc import Iterable, Mapping

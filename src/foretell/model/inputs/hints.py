@@ -29,7 +29,7 @@ class ListedPath:
     is_in_head: bool
 
     @cached_property
-    def key(self) -> str:
+    def key_content(self) -> str:
         """A digest of all fields. It's cached, because each of its peers needs it."""
         return digest("listed-path", repr(self))
 
@@ -75,11 +75,6 @@ class RoundHints:
         """The target and its peers, in an order that is the same for all of them."""
         paths = filter(None, (self.listed_as, *self.cluster_peers))
         return sorted(paths, key=attrgetter("path"))
-
-    @property
-    def cluster_key(self) -> str:
-        """A cache key for `cluster_paths`."""
-        return digest("listed-cluster", " ".join(path.key for path in self.cluster_paths))
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,6 +33,7 @@ from msgspec import Struct
 
 from foretell.bugs import SandboxBug
 from foretell.errors import ForetellError, InvalidRequest, Unavailable
+from foretell.system.cache_keys import Service
 from foretell.system.isolation.limit_factor import advise_higher_limit
 from foretell.system.isolation.process import Limits, OutputTooLarge, ProcessError
 from foretell.system.isolation.sandbox_child import (
@@ -62,7 +63,7 @@ class Isolation(Protocol):
         """Return the function's result, or raise its ForetellError."""
 
 
-class ThreadIsolation:
+class ThreadIsolation(Service):
     """The `Isolation` for local plans, whose content is trusted. Runs functions in a thread."""
 
     async def run[T](self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
@@ -70,7 +71,7 @@ class ThreadIsolation:
         return await asyncio.to_thread(function, *args, **kwargs)
 
 
-class CopyingIsolation:
+class CopyingIsolation(Service):
     """The `Isolation` for tests. It runs functions in a thread, but passes data as a sandbox does.
 
     So an argument or a result that a sandbox would refuse fails here too.

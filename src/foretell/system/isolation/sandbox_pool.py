@@ -21,6 +21,7 @@ from datetime import timedelta
 from typing import Final, Self
 
 from foretell.frozen import replace
+from foretell.system.cache_keys import Service
 from foretell.system.isolation import process_tree
 from foretell.system.isolation.child_process import ChildProcess
 from foretell.system.isolation.cpu_time import OutOfTime, limit_cpu_time
@@ -49,7 +50,7 @@ class ChildDied(Killed):
     """The child ended unexpectedly during a call."""
 
 
-class SandboxPool:
+class SandboxPool(Service):
     """The child processes of a sandbox. Subclasses define the content of the messages.
 
     The pool starts with one child, and grows up to `max_processes` when calls have to wait. Use it

@@ -138,14 +138,12 @@ class EnvironmentMaker(Frozen):
         tools = self.tools
         if executable == TOFU.name and (self.may_download or search_path(executable)):
             executable = str(await tools.toolchain.find(TOFU))
-        return await tools.facts.get_or_create(
-            f"terraform-cli:{executable}", lambda: find_terraform(executable)
-        )
+        return await tools.facts.call(find_terraform, executable)
 
 
 async def is_isolation_available(tools: AgentTools) -> bool:
     """Return whether this machine can confine Terraform. The answer is cached."""
-    return await tools.facts.get_or_create("terraform-isolation", can_isolate)
+    return await tools.facts.call(can_isolate)
 
 
 def _check_executable(executable: str, configured: str, settings: AgentSettings) -> None:
@@ -168,9 +166,8 @@ async def _find_unit_tools(
     context: DispatchContext, config: TerraformConfig, cli: TerraformCli, tools: AgentTools
 ) -> UnitTools:
     """Find the tools for a Terragrunt unit, which is a directory with a `terragrunt.hcl`."""
-    find = partial(find_terragrunt, tools.toolchain)
     return UnitTools(
-        terragrunt=await tools.facts.get_or_create("terragrunt", find),
+        terragrunt=await tools.facts.call(find_terragrunt, tools.toolchain),
         terraform=cli.path,
         checkout=find_checkout(context, config.repository.url),
         is_confined=await is_isolation_available(tools),

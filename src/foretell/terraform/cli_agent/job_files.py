@@ -62,9 +62,7 @@ async def add_job_files(job_files: JobFiles | None, tree: Path, tools: AgentTool
     """Return the overlay of a commit's files, or those files if nothing is prepared."""
     if job_files is None:
         return tree
-    return await tools.run_cache.get_or_create(
-        "", f"overlay:{tree} {job_files}", lambda: asyncio.to_thread(job_files.make_overlay, tree)
-    )
+    return await tools.run_cache.call("", asyncio.to_thread, job_files.make_overlay, tree)
 
 
 def explain_missing_files(context: DispatchContext, config: TerraformConfig, tree: Path) -> None:

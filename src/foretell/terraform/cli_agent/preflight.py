@@ -8,7 +8,6 @@ a stack is reported as unknown, and isn't planned. A *unit* is a Terragrunt stac
 
 import posixpath
 from collections.abc import Collection, Iterator, Sequence
-from functools import partial
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.inventory.secrets import SecretResolver
@@ -45,8 +44,7 @@ async def run_preflight_checks(
     ignored_files: Sequence[str] = ()
     checkout = find_checkout(context, config.repository.url)
     if checkout.is_absolute():  # otherwise, the user has no work tree of this repository
-        list_files = partial(list_ignored, checkout)
-        ignored_files = await tools.derived.get_or_create(f"ignored-files:{checkout}", list_files)
+        ignored_files = await tools.derived.call(list_ignored, checkout)
 
     return await tools.isolation.run(
         _list_problems,

@@ -64,10 +64,7 @@ class ArchiveCache:
     async def pack(self, tree: Path, path: str, working_directory: str) -> Archive:
         """Return the archive of a checkout, for a workspace with this working directory."""
         root = choose_archive_root(tree, path, working_directory)
-        key = digest("archive", root, str(tree))
-        archive = await self._cache.get_or_create(
-            key, lambda: self._isolation.run(pack, tree, root)
-        )
+        archive = await self._cache.call(self._isolation.run, pack, tree, root)
 
         archive.check_module(_resolve_working_directory(tree, root, working_directory))
         module = os.path.join(root, working_directory.strip("/"))

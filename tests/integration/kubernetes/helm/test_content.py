@@ -392,7 +392,7 @@ def test_a_subchart_reads_values_under_its_name_or_aliases(
     (tmp_path / "Chart.yaml").write_text(json.dumps({"dependencies": entries}))
     chart = Chart("web", tmp_path, None, read_chart(tmp_path))
 
-    switches = read_switches(chart, [("db", "on"), ("a", "on"), ("b", "on")])
+    switches = read_switches(chart.files, [("db", "on"), ("a", "on"), ("b", "on")])
 
     assert set(map(".".join, switches)) == set(keys)
 
@@ -409,7 +409,7 @@ def test_a_test_for_presence_makes_no_printed_text_a_switch(
     )
     chart = Chart("web", tmp_path, None, read_chart(tmp_path))
 
-    assert bool(read_switches(chart, [("key",)])) is is_switch
+    assert bool(read_switches(chart.files, [("key",)])) is is_switch
 
 
 @pytest.mark.parametrize("file", ["values.yaml", "charts/db/values.yaml"])

@@ -50,13 +50,13 @@ class Jobs:
         )
 
 
+async def cannot_isolate() -> bool:
+    return False
+
+
 @pytest.fixture
 def jobs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Jobs:
     """Return the jobs of a machine without isolation."""
-
-    async def cannot_isolate() -> bool:
-        return False
-
     monkeypatch.setattr(plan_environment, "can_isolate", cannot_isolate)
     write_fake(tmp_path / "bin")
     for name in ("tree", "plans"):

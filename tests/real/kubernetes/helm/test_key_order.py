@@ -60,7 +60,7 @@ async def test_the_result_is_that_of_the_sorted_copies(
     inputs = make_inputs(tmp_path / "web", pipeline)
     binary = await get_helm(tools)
     expected = set()
-    for archive in pack_with_sorted_keys(inputs.chart.path).ordered:
+    for archive in pack_with_sorted_keys(inputs.chart.files).ordered:
         (tmp_path / "copy.tgz").write_bytes(archive)
         completed = await HelmClient(binary, tmp_path).run("template", "copy.tgz")
         expected.add(completed.stdout.decode())

@@ -13,9 +13,9 @@ from foretell.kubernetes.source_agents.directory_agent import KustomizeAgent
 from foretell.kubernetes.source_agents.helm_agent import HelmAgent
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render
 from foretell.kubernetes.source_agents.render import render_source
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.source_agents.walk import loop, tree
 from foretell.kubernetes.sources.fetching import MAX_REMOTES
-from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.finding import Check
 from foretell.model.inputs.context import Revisions
 from foretell.model.results.result import Done
@@ -127,9 +127,9 @@ async def test_the_base_and_the_head_render_at_the_same_time(
 ) -> None:
     events = []
 
-    async def record(context: RenderContext, source: ObjectSource) -> Render:
+    async def record(side: WalkSide, source: ObjectSource) -> Render:
         events.append("start")
-        render = await render_source(context, source)
+        render = await render_source(side, source)
         events.append("end")
         return render
 

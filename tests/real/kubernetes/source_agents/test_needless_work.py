@@ -11,10 +11,11 @@ import pytest
 from foretell.frozen import replace
 from foretell.kubernetes.helm.client import get_helm, inspect_helm
 from foretell.kubernetes.kustomize import renderer
-from foretell.kubernetes.kustomize.build import ROOT_FILE
+from foretell.kubernetes.kustomize.build import ROOT_FILE, KustomizeBuild
 from foretell.kubernetes.kustomize.cli import run_kustomize
 from foretell.system import cache_entries
 from foretell.system.api_server import ApiServers, CannotStart
+from foretell.system.cache_keys import encode
 from foretell.system.isolation import process, sandbox
 from foretell.system.isolation.sandbox_pool import SandboxPool
 from foretell.system.settings import make_settings
@@ -71,8 +72,16 @@ def shared_renders() -> None:
 def work(monkeypatch: pytest.MonkeyPatch) -> Work:
     work, send = Work(), SandboxPool._send_request
 
+    directories = {}
+    narrow = KustomizeBuild.for_kustomize
+
+    def remember_directory(build: KustomizeBuild, files: dict[str, bytes]) -> KustomizeBuild:
+        directories[encode(files)] = build.directories[0]
+        return narrow(build, files)
+
     async def build(tools: Any, build: Any, *arguments: Any) -> Any:
-        work.builds[build.directories[0], b"originAnnotations" in build.files[ROOT_FILE]] += 1
+        directory = directories[encode(build.files)]
+        work.builds[directory, b"originAnnotations" in build.files[ROOT_FILE]] += 1
         return await run_kustomize(tools, build, *arguments)
 
     async def send_request(self: Any, request: bytes, name: str, timeout: Any = None) -> bytes:
@@ -81,6 +90,7 @@ def work(monkeypatch: pytest.MonkeyPatch) -> Work:
         return await send(self, request, name, timeout)
 
     monkeypatch.setattr(process, "log_tool", lambda name, _: work.tools.update([name]))
+    monkeypatch.setattr(KustomizeBuild, "for_kustomize", remember_directory)
     monkeypatch.setattr(renderer, "run_kustomize", build)
     monkeypatch.setattr(SandboxPool, "_send_request", send_request)
     return work

@@ -13,11 +13,12 @@ from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.table import CheckEntry
 from foretell.kubernetes.findings.transition import Transition
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.source_agents.walk.word_search import has_any_lookup_key
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
+from foretell.system.cache_keys import encode
 from foretell.system.isolation.sandbox import CopyingIsolation
 from foretell.system.reads import Changes
 from foretell.text.nested import FieldPath, replace_at

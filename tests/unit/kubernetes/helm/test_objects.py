@@ -105,7 +105,7 @@ async def compare_sides(
 ) -> Done:
     context = make_context("helm", current=None, proposed=make_side({}))
     diff_config = DiffConfig(context.compare, frozenset(), "the chart")
-    return await compare_target(tools, current, proposed, diff_config, context=context)
+    return await compare_target(tools, current, proposed, diff_config, compares_revisions=False)
 
 
 async def test_a_crd_that_moves_to_the_crds_directory_is_deleted(tools: AgentTools) -> None:

@@ -24,6 +24,7 @@ from foretell.kubernetes.argocd.server.render import ServerRenderer
 from foretell.kubernetes.argocd.server.rest.errors import translate_errors
 from foretell.kubernetes.argocd.server.rest.pool import ServerPool
 from foretell.kubernetes.argocd.server.side import configure_side, find_other_revision
+from foretell.kubernetes.argocd.server.target import ApplicationRequest
 from foretell.kubernetes.argocd.server.temporary_application import (
     RenderPurpose,
     delete_temporary_app,
@@ -92,7 +93,9 @@ class ArgoCdAgent(Agent):
 
     async def find_git_source(self, context: DispatchContext) -> GitSource | None:
         """Return a source for which the version selects another revision than the pull request."""
-        return await find_other_revision(context, self._tools)
+        return await find_other_revision(
+            context.side, self._tools, context.workspace_id, context.github
+        )
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Compare with the merge base, because Argo CD can't render a merge that isn't pushed."""
@@ -106,7 +109,9 @@ class ArgoCdAgent(Agent):
 
         server = self._servers.get_or_create(head.config)
         async with server.target_semaphore, asyncio.timeout(head.config.timeout.total_seconds()):
-            return await self._planner.compare_with_merge_base(context, base, head, server)
+            return await self._planner.compare_with_merge_base(
+                _make_request(context), base, head, server
+            )
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:
         """Stop the plan and delete the Applications that it may have created."""
@@ -186,7 +191,7 @@ class ArgoCdAgent(Agent):
         try:
             # Start the timeout inside the semaphore: hundreds of targets may be waiting for it.
             async with server.target_semaphore, asyncio.timeout(seconds):
-                return await self._planner.plan(context, side, server, phases)
+                return await self._planner.plan(_make_request(context), side, server, phases)
         except TimeoutError:
             timings = ", ".join(
                 f"{phase.name} {phase.seconds:.1f} s" for phase in phases.list_phases()
@@ -277,3 +282,16 @@ def _read_server_config(config: JsonObject) -> ArgoCdConfig | None:
     if "serverUrl" not in fields or any(map(is_template_or_reference, fields.values())):
         return None
     return CONFIG.read({**fields, "template": "unused"})  # the schema requires a template
+
+
+def _make_request(context: DispatchContext) -> ApplicationRequest:
+    return ApplicationRequest(
+        invocation_id=context.invocation_id,
+        plan_id=context.plan_id,
+        workspace_id=context.workspace_id,
+        github=context.github,
+        compare=context.compare,
+        version=context.side.version,
+        previous=context.proposed and context.current,
+        is_removed=context.proposed is None,
+    )

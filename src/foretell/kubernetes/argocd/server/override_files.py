@@ -6,13 +6,11 @@ the commit will do. A branch or a tag may differ between the clone and Argo CD, 
 
 import posixpath
 import re
-from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 from foretell.errors import ForetellError
 from foretell.kubernetes.argocd.spec import ApplicationSource
-from foretell.model.digest import digest
 from foretell.system.git.changes import CommitFiles, read_commit_files
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.tree import find_work_tree
@@ -44,9 +42,8 @@ class OverrideReader:
             return None
         try:
             clone = find_work_tree(Path.cwd())
-            commit = await self._cache.get_or_create(
-                digest("argocd-overrides", source.revision),
-                partial(read_commit_files, clone, source.revision, _is_override_file),
+            commit = await self._cache.call(
+                read_commit_files, clone, source.revision, _is_override_file
             )
         except ForetellError:
             return None

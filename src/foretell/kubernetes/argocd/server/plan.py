@@ -54,7 +54,11 @@ from foretell.kubernetes.argocd.server.rest.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.side import ApplicationSide
 from foretell.kubernetes.argocd.server.source_file import attach_source_file
 from foretell.kubernetes.argocd.server.sources import list_tool_options, prefix_with_source
-from foretell.kubernetes.argocd.server.target import ApplicationTarget, find_target
+from foretell.kubernetes.argocd.server.target import (
+    ApplicationRequest,
+    ApplicationTarget,
+    find_target,
+)
 from foretell.kubernetes.argocd.server.template import JsonMap
 from foretell.kubernetes.argocd.server.temporary_application import (
     RenderPurpose,
@@ -65,7 +69,6 @@ from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.diff.deployer_inputs import remove_inputs
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inputs.context import Version
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import COMMIT_KEYS, is_commit_id, is_same_commit
 from foretell.model.plan import CommitRef
 from foretell.model.results.baseline import Baseline, ComparedRevisions
@@ -110,7 +113,7 @@ class ApplicationPlanner:
 
     async def plan(
         self,
-        context: DispatchContext,
+        request: ApplicationRequest,
         side: ApplicationSide,
         server: ArgoCdServer,
         phases: PhaseTimer,
@@ -122,7 +125,7 @@ class ApplicationPlanner:
         """
         phases.begin("lookup")
         with translate_errors():
-            target = await find_target(context, side, server, self._tools)
+            target = await find_target(request, side, server, self._tools)
             if target.desired.needs_hydration and not target.is_removed:
                 return Unsupported(NOT_HYDRATED)
             builder = self._make_builder(target)
@@ -173,7 +176,7 @@ class ApplicationPlanner:
 
     async def compare_with_merge_base(
         self,
-        context: DispatchContext,
+        request: ApplicationRequest,
         merge_base: ApplicationSide,
         proposed: ApplicationSide,
         server: ArgoCdServer,
@@ -189,7 +192,7 @@ class ApplicationPlanner:
             return EQUAL_CONFIG
 
         with translate_errors():
-            proposed_target = await find_target(context, proposed, server, self._tools)
+            proposed_target = await find_target(request, proposed, server, self._tools)
             merge_base_target = replace(proposed_target, side=merge_base)
             builder = self._make_builder(proposed_target)
             current_query = await builder.make_current()
@@ -347,7 +350,7 @@ def _blame_missing_options(query: ManifestQuery) -> Iterator[None]:
 
 async def _mask_parameters(tools: AgentTools, target: ApplicationTarget, message: str) -> str:
     """Mask the parameters that look secret, and those that only the live Application has."""
-    secret_names = get_name_patterns(target.context.compare)
+    secret_names = get_name_patterns(target.request.compare)
     message = await tools.isolation.run(
         mask_quoted_secrets, message, _list_all_tool_options(target), secret_names
     )
@@ -386,7 +389,7 @@ async def _configure_application_diff(
     objects = [*unmasked.current, *unmasked.proposed] if unmasked else []
     if (live_options or desired_options) and any(map(is_secret_manifest, objects)):
         run = tools.isolation.run
-        names = get_name_patterns(target.context.compare)
+        names = get_name_patterns(target.request.compare)
         secrets = await run(find_transformed_secrets, live_options, desired_options)
         secrets -= await run(find_shown_values, sorted(secrets), objects, names)
         changed = await run(find_changed_strings, live_options, desired_options)
@@ -408,7 +411,7 @@ async def _configure_application_diff(
 def _make_diff_config(target: ApplicationTarget) -> DiffConfig:
     """Return a config that masks the secrets that the template refers to."""
     placeholders = frozenset(target.side.placeholders)
-    return DiffConfig(target.context.compare, placeholders, subject="the Application")
+    return DiffConfig(target.request.compare, placeholders, subject="the Application")
 
 
 def _list_all_tool_options(target: ApplicationTarget) -> list[JsonMap]:
@@ -475,7 +478,7 @@ def _make_outcome(
         diagnostics.append(
             Diagnostic(Reason.OLD_ERROR, "Argo CD can't render the deployed version")
         )
-    version = target.context.side.version
+    version = target.request.version
     application_result = _discount_planned_revision(application_diff.result, version)
 
     compared = _find_compared_revisions(
@@ -535,7 +538,7 @@ def _find_compared_revisions(
     an unknown commit is empty. Argo CD 3.5.13 reports none.
     """
     sources = target.desired.pinned_sources
-    index = _find_changed_source(sources, target.context.github)
+    index = _find_changed_source(sources, target.request.github)
     if len(sources) > 1:
         # A response has one field for the commit, so it may be that of another source.
         current_commit = proposed_commit = ""

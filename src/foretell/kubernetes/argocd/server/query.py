@@ -220,7 +220,7 @@ class QueryBuilder:
         purpose: RenderPurpose,
     ) -> ManifestQuery:
         target = self._target
-        invocation_id = target.context.invocation_id
+        invocation_id = target.request.invocation_id
         temporary = make_temporary_application(
             make_temporary_name(target.desired.name, invocation_id, purpose),
             application,
@@ -275,7 +275,7 @@ class QueryBuilder:
         return digest(
             "argocd-render",
             target.server.url,
-            target.context.plan_id,  # a branch may move between plans, so they never share a render
+            target.request.plan_id,  # a branch may move between plans, so they never share a render
             name,
             application.spec.project,  # not `planProject`, which doesn't change the manifests
             application.spec.destination,

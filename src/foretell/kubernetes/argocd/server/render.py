@@ -104,14 +104,14 @@ class ServerRenderer:
     ) -> str:
         """Return the type that the server detects for a source of the target, at its revision."""
         application = target.desired
-        context = target.context
+        request = target.request
         project = target.side.config.get_temporary_project(application.spec.project)
         sources = application.pinned_sources
-        key = digest("argocd-type", target.server.url, context.plan_id, project, source.fields)
+        key = digest("argocd-type", target.server.url, request.plan_id, project, source.fields)
 
         async def detect() -> str:
             # The name must not exist, not even as the leftover of an earlier attempt.
-            unused_id = InvocationId(f"{context.invocation_id} type")
+            unused_id = InvocationId(f"{request.invocation_id} type")
             name = make_temporary_name(application.name, unused_id, RenderPurpose.PROPOSED)
             permission = (
                 f"get repositories, and create applications {project}/{TEMPORARY_NAME_GLOB}"

@@ -22,7 +22,6 @@ from foretell.kubernetes.argocd.server.untrusted import (
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.model.inputs.context import Side, Version
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.inputs.revision import choose_revision
 from foretell.model.plan import CommitRef, WorkspaceId
 from foretell.system.git.versions import GitSource
@@ -65,25 +64,26 @@ async def configure_side(
     return replace(unchecked, application=application)
 
 
-async def find_other_revision(context: DispatchContext, tools: AgentTools) -> GitSource | None:
+async def find_other_revision(
+    proposed: Side, tools: AgentTools, workspace_id: WorkspaceId, github: CommitRef | None
+) -> GitSource | None:
     """Return a source in the pull request's repository that the version moves off its head."""
-    github = context.github
     if github is None:
         return None
 
     async def list_sources(side: Side) -> list[ApplicationSource]:
-        configured = await configure_side(side, tools, context.workspace_id, github)
+        configured = await configure_side(side, tools, workspace_id, github)
         return configured.application.pinned_sources
 
-    for index, source in enumerate(await list_sources(context.side)):
+    for index, source in enumerate(await list_sources(proposed)):
         is_in_repository = is_same_repository(f"{github.owner}/{github.repo}", source.repo_url)
         if not is_in_repository or source.chart or source.revision == github.sha:
             continue
 
         # A revision that stays the same for another version is pinned by the template.
-        probe = Version(**map_strings(context.side.version.to_dict(), lambda text: f"x{text}x"))
+        probe = Version(**map_strings(proposed.version.to_dict(), lambda text: f"x{text}x"))
         with suppress(AgentRejected, IndexError):
-            probed = await list_sources(replace(context.side, version=probe))
+            probed = await list_sources(replace(proposed, version=probe))
             if probed[index].revision == source.revision:
                 continue
         return GitSource(None, parse_url_or_path(source.repo_url), source.revision)

@@ -30,7 +30,7 @@ def attach_source_file(
     result: KindResult, target: ApplicationTarget, query: ManifestQuery | None
 ) -> KindResult:
     """Set the `file` of each change, if there is one. Argo CD must have rendered `query`."""
-    github = target.context.github
+    github = target.request.github
     if github is None or query is None:
         return result
 

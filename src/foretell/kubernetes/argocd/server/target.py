@@ -18,8 +18,28 @@ from foretell.kubernetes.argocd.server.rest.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.side import ApplicationSide, read_unchecked_application
 from foretell.kubernetes.argocd.server.template import DesiredApplication
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
-from foretell.model.inputs.dispatch import DispatchContext
+from foretell.model.inputs.context import Side, Version
+from foretell.model.inputs.inventory import CompareSettings
+from foretell.model.plan import CommitRef, InvocationId, PlanId, WorkspaceId
 from foretell.text.nested import get_map
+
+
+class ApplicationRequest(Frozen):
+    """The parts of an agent's input that a plan through Argo CD reads, besides its config.
+
+    Attributes:
+        version: The proposed version, or the current one if the target `is_removed`.
+        previous: The current side, if there is also a proposed one.
+    """
+
+    invocation_id: InvocationId
+    plan_id: PlanId
+    workspace_id: WorkspaceId
+    github: CommitRef | None
+    compare: CompareSettings
+    version: Version
+    previous: Side | None
+    is_removed: bool
 
 
 class ApplicationTarget(Frozen):
@@ -33,7 +53,7 @@ class ApplicationTarget(Frozen):
             differs from the Application on the server.
     """
 
-    context: DispatchContext
+    request: ApplicationRequest
     started_at: datetime
     side: ApplicationSide
     server: ArgoCdServer
@@ -48,7 +68,7 @@ class ApplicationTarget(Frozen):
     @property
     def is_removed(self) -> bool:
         """Return whether the Application is going to be deleted."""
-        return self.context.proposed is None
+        return self.request.is_removed
 
     @property
     def kept_because(self) -> str:
@@ -75,26 +95,26 @@ class ApplicationTarget(Frozen):
 
 
 async def find_target(
-    context: DispatchContext, side: ApplicationSide, server: ArgoCdServer, tools: AgentTools
+    request: ApplicationRequest, side: ApplicationSide, server: ArgoCdServer, tools: AgentTools
 ) -> ApplicationTarget:
     """Look up the live Application by its proposed name, or by its current name if it's renamed."""
     started_at = tools.clock.now()
     live_app = await _find_live_app(server.client, side.application)
-    if live_app is None and context.current is not None and context.proposed is not None:
-        previous = await read_unchecked_application(context.current, tools, context.workspace_id)
+    if live_app is None and request.previous:
+        previous = await read_unchecked_application(request.previous, tools, request.workspace_id)
         if previous.name != side.application.name:
             live_app = await _find_live_app(server.client, previous)
         if live_app is not None and not tools.settings.is_local:
             _require_same_project(live_app, side.application)
 
     if live_app is None:
-        return ApplicationTarget(context, started_at, side, server, live_app=None)
+        return ApplicationTarget(request, started_at, side, server, live_app=None)
     if not live_app.spec.sources:
         raise AgentRejected(f"the Application {live_app.name} has no source")
 
     masked = _replace_secrets_with_placeholders(live_app, side)
     return ApplicationTarget(
-        context, started_at, side, server, live_app=masked, has_placeholders=masked != live_app
+        request, started_at, side, server, live_app=masked, has_placeholders=masked != live_app
     )
 
 

@@ -15,7 +15,6 @@ import tempfile
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from datetime import timedelta
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -30,7 +29,6 @@ from foretell.kubernetes.findings.policies.batches import (
 )
 from foretell.kubernetes.findings.validation.dry_run import make_object
 from foretell.kubernetes.objects.identity import KubeObject
-from foretell.model.digest import digest
 from foretell.system.isolation import landlock
 from foretell.system.isolation.process import CompletedProcess, Limits, can_isolate_network, run
 from foretell.system.isolation.scratch import get_scratch_directory
@@ -104,10 +102,8 @@ async def run_kyverno(
 
     reports = []
     for batch in batches:
-        content = dumps([batch.policies, batch.exceptions, batch.objects, batch.values])
-        evaluate = partial(_evaluate_with_retry, tool, batch)
         try:
-            reports.append(await cache.get_or_create(digest("kyverno", content), evaluate))
+            reports.append(await cache.call(_evaluate_with_retry, tool, batch))
         except ForetellError as error:
             return KyvernoRun(problem=error.message, has_crashed=True)
     return KyvernoRun(reports)
@@ -119,8 +115,7 @@ async def _find_tool(toolchain: Toolchain, cache: ContentCache) -> Path:
     if toolchain.get_pinned_version(tool):
         return tool
 
-    ask_version = partial(run, [str(tool), "version"], limits=_LIMITS)
-    process = await cache.get_or_create(digest("version", str(tool)), ask_version)
+    process = await cache.call(run, [str(tool), "version"], limits=_LIMITS)
     version = _VERSION.search(process.stdout)
     if version and (int(version[1]), int(version[2])) < _MIN_VERSION:
         return await toolchain.find_pinned(KYVERNO)

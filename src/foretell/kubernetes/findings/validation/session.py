@@ -47,12 +47,10 @@ from foretell.kubernetes.objects.identity import (
     read_group_kind,
     read_hook_phases,
 )
-from foretell.model.digest import digest
 from foretell.system.api_server import ApiServer, ApiServers, CannotStart
 from foretell.system.isolation.cpu_time import OutOfTime, limit_cpu_time
 from foretell.system.isolation.limit_factor import advise_higher_limit, read_limit_factor
 from foretell.system.net.http import Response
-from foretell.text.exact_json import dumps
 
 _TIMEOUT = timedelta(minutes=4)
 _MARKER_POLLS = (80, 240, 720)
@@ -69,10 +67,11 @@ async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
         CannotStart: No server could be started.
         Unavailable: The server failed during the dry run, and the one retry failed too.
     """
-    result = await _perform_steps(servers, dry_run.steps, dry_run.kube_version)
+    cache = servers.results
+    result = await cache.call(_perform_steps, servers, dry_run.steps, dry_run.kube_version)
     if not dry_run.deletions:
         return result
-    deletions = await _perform_steps(servers, dry_run.deletions, dry_run.kube_version)
+    deletions = await cache.call(_perform_steps, servers, dry_run.deletions, dry_run.kube_version)
     return replace(result, deletions=deletions)
 
 
@@ -92,21 +91,16 @@ async def _perform_steps(
             except ForetellError as error:
                 raise Unavailable("it stopped responding") from error
 
-    async def run_with_retry() -> DryRunResult:
+    try:
+        return await run_once()
+    except CannotStart:
+        raise
+    except Unavailable as crash:
         try:
             return await run_once()
         except CannotStart:
-            raise
-        except Unavailable as crash:
-            try:
-                return await run_once()
-            except CannotStart:
-                # A crash blocks the change, and must not pass for a missing server, which doesn't.
-                raise crash from None
-
-    content = dumps([[step.before, step.after, step.is_deletion] for step in steps])
-    key = digest("trial", kube_version, content)
-    return await servers.results.get_or_create(key, run_with_retry)
+            # A crash blocks the change, and must not pass for a missing server, which doesn't.
+            raise crash from None
 
 
 class _Session:

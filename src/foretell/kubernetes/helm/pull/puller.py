@@ -85,10 +85,8 @@ async def pull_chart(
     if base and not uses_credentials:
         root = await checkouts.planned.check_out(base)
         host = reference.url.host
-        named = await tools.downloads.get_or_create(
-            plan_id,
-            f"sources {root} {host}",
-            partial(tools.isolation.run, list_named_sources, root, host),
+        named = await tools.downloads.call(
+            plan_id, tools.isolation.run, list_named_sources, root, host
         )
         url = str(reference.url).rstrip("/")
         # For `oci://ghcr.io/acme/web`, a HelmRepository names only `oci://ghcr.io/acme`.

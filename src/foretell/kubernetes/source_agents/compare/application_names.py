@@ -40,15 +40,14 @@ def choose_application_names(
     target: ComparedTarget, pairs: SourcePairs, left_out: LeftOut
 ) -> ApplicationNames:
     """Return the listed applications, or else all that are rendered, if the config allows that."""
-    dispatch = target.dispatch
     manifests = [obj for obj in list_objects(pairs.renders) if is_application(obj)]
 
-    names = [dispatch.application, *(application.name for application in dispatch.applications)]
+    names = [target.request.application, *target.request.listed_applications]
     listed = {name for name in names if name}
     if listed:
         by_key = {obj.object_key: obj.name for obj in manifests if obj.name in listed}
         return ApplicationNames(by_key, listed)
-    if not target.config.application_rows:
+    if not target.side.gitops.application_rows:
         return ApplicationNames({})
 
     # If an app of apps fails to render, it's unknown whether its children remain. They stay in the
@@ -58,7 +57,7 @@ def choose_application_names(
     if len(comparable) > _MAX_APPLICATIONS:
         return ApplicationNames({})
 
-    mask = target.make_mask(target.placeholders)
+    mask = target.make_mask(target.request.placeholders)
     return ApplicationNames(_choose_unique_names(comparable.values(), mask))
 
 

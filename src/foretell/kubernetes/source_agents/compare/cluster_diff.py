@@ -92,7 +92,9 @@ class ClusterComparer(Frozen):
         target = self.target
         base, head = self._make_manifests(application, cluster)
         config = self._make_diff_config(application, secrets)
-        diff = await compare_target(self.tools, base, head, config, context=target.dispatch)
+        diff = await compare_target(
+            self.tools, base, head, config, compares_revisions=target.request.compares_revisions
+        )
         (result,) = diff.results
         if namesakes := self.namesakes.get(cluster):
             result = replace(result, resources=mark_namesakes(result.resources, namesakes))
@@ -119,7 +121,7 @@ class ClusterComparer(Frozen):
             [release for release in old_releases if release.deployer in own_deployers],
             [release for release in new_releases if release.deployer in own_deployers],
             result.resources,
-            is_guessed=target.dispatch.is_guessed,
+            is_guessed=target.request.is_guessed,
         )
         diagnostics = (*diff.diagnostics, *updates.diagnostics)
         # If the changed files are known, the commit's report names them instead.
@@ -142,16 +144,16 @@ class ClusterComparer(Frozen):
     ) -> DiffConfig:
         target = self.target
         return DiffConfig(
-            target.dispatch.compare,
+            target.request.settings,
             secrets,
             target.subject,
             has_findings=False,  # all applications are checked together later
-            outside_git=target.outside_git,
+            outside_git=target.request.outside_git,
             hashed_inputs=self.hashed_inputs,
             # The values of a failed source may be secrets that no render has revealed.
             without_context=self.failed_sources.failed_input_titles,
             unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,
-            lacks_values=target.dispatch.lacks_values,
+            lacks_values=target.request.lacks_values,
             unknown_current_hint=target.unknown_base_hint,
         )
 

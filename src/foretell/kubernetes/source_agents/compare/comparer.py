@@ -121,8 +121,8 @@ class ApplicationComparer(Frozen):
 
         failed_sources = FailedSources(target, pairs, self.tools.isolation)
         shared_secrets = await find_shared_secrets(target, pairs, affected, self.tools.isolation)
-        common_secrets = target.placeholders | await failed_sources.guess_secrets()
-        names = get_name_patterns(target.dispatch.compare)
+        common_secrets = target.request.placeholders | await failed_sources.guess_secrets()
+        names = get_name_patterns(target.request.settings)
         hashed_inputs = await find_hashed_inputs(pairs, names, self.tools.isolation)
         common_secrets |= hashed_inputs
 
@@ -151,20 +151,20 @@ class ApplicationComparer(Frozen):
         )
 
         outcomes = _name_broken_applications(outcomes, applications)
-        if any(cluster.environment for cluster in target.config.clusters):
+        if any(cluster.environment for cluster in target.side.gitops.clusters):
             cluster_secrets = list(filter(may_define_cluster, list_objects(pairs.renders)))
             registered = await self.tools.isolation.run(read_clusters, cluster_secrets)
-            environments = index_environments(target.config.clusters, registered)
+            environments = index_environments(target.side.gitops.clusters, registered)
             for application in applications:
                 outcomes[application.name] = replace(
                     outcomes[application.name],
                     environments=list_environments(application, environments),
-                    cluster_name=name_cluster(application, target.config.clusters),
+                    cluster_name=name_cluster(application, target.side.gitops.clusters),
                 )
 
         # The target is either the one application that a request selects, or the objects outside of
         # any application. Only the former is also listed in `applications`.
-        target_outcome = outcomes[target.dispatch.application or NO_APPLICATION]
+        target_outcome = outcomes[target.request.application or NO_APPLICATION]
         outcomes.pop(NO_APPLICATION, None)
         facts = get_facts(target_outcome)
         facts = replace(facts, uses=(*facts.uses, *list_idle_uses(target, pairs)))
@@ -172,7 +172,7 @@ class ApplicationComparer(Frozen):
 
     def _list_applications(self) -> list[ApplicationObjects]:
         # A request can select an application without its cluster, whose own diff is then omitted.
-        omits_cluster = bool(self.target.dispatch.application)
+        omits_cluster = bool(self.target.request.application)
         names = choose_application_names(self.target, self.pairs, self.left_out)
         applications = group_by_application(
             self.pairs, self.cascade, self.diagnostics, names, inherit_diagnostics=omits_cluster
@@ -183,7 +183,7 @@ class ApplicationComparer(Frozen):
 
     def _may_change(self, application: ApplicationObjects) -> bool:
         """Return False only if it's proven that the application can't change."""
-        if self.target.dispatch.plans_all or not self.pairs.tracks_files:
+        if self.target.request.plans_all or not self.pairs.tracks_files:
             return True
         if not application.is_unaffected:
             return True
@@ -286,7 +286,7 @@ async def _combine_cluster_diffs(
             diagnostics.append(_SKIPPED_RELATED_SOURCES)
 
     # With `follow: false`, the diff shows an edited HelmRelease, but not the objects of its chart.
-    shows_deployed_objects = comparer.target.config.follow or not changes_a_deployer(result)
+    shows_deployed_objects = comparer.target.side.gitops.follow or not changes_a_deployer(result)
     is_fully_shown = shows_deployed_objects and all(diff.is_fully_shown for diff in diffs)
     done = Done(tuple(results), diagnostics=tuple(merge_duplicate_messages(diagnostics)))
     return with_facts(done, RoundFacts(is_fully_shown=is_fully_shown))
@@ -418,15 +418,13 @@ async def _add_findings(
     outcomes = dict(outcomes)
     for cluster, compared in compared_by_cluster.items():
         lacks_related_sources = cluster in pairs.skipped_related_sources
-        kube_version = target.config.kube_version if cluster == OWN_CLUSTER else None
+        kube_version = target.side.context.settings.kube_version if cluster == OWN_CLUSTER else None
         unrendered = pairs.unrendered_policies.get(cluster, NO_UNRENDERED_POLICIES)
-        others = (
-            f"the deployment `{slug}`" for slug in target.dispatch.hints.enforcing_deployments
-        )
+        others = (f"the deployment `{slug}`" for slug in target.request.enforcing_deployments)
         related = unaffected_by_cluster[cluster]
         cluster_input = ClusterInput(
             compared,
-            target.dispatch.compare,
+            target.request.settings,
             [obj.value for obj in (*related, *peer_objects) if obj.cluster == cluster],
             related_values=[*list_input_values(pairs, related), *secret_inputs],
             secrets=peers.secrets,
@@ -434,7 +432,7 @@ async def _add_findings(
             has_render_problems=lacks_objects or lacks_related_sources,
             lacks_related_sources=lacks_related_sources,
             kube_version=kube_version or "",
-            placeholders=target.placeholders,
+            placeholders=target.request.placeholders,
             rendered_deployers=fully_rendered,
             argo_objects=list(argo_objects.values()),
             unrendered_policies=replace(unrendered, sources=[*unrendered.sources, *others]),
@@ -442,7 +440,12 @@ async def _add_findings(
         )
         review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)
         joint = JointCheck(
-            tools, target.dispatch, pairs, cluster, cluster_input, unaffected=related
+            target.side.context.services,
+            target.request.own_path,
+            pairs,
+            cluster,
+            own_input=cluster_input,
+            unaffected=related,
         )
         review = review.extend(await joint.find_breaks(review))
 

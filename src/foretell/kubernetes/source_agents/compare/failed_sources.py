@@ -62,7 +62,7 @@ class FailedSources:
         new = {obj.key: obj.value for obj in list_objects(self.pairs.head) if obj.title in titles}
         objects = {str(key): (old.get(key, {}), new.get(key, {})) for key in old | new}
 
-        inputs = self._collect_changed_inputs(self._failed_pairs, self.target.placeholders)
+        inputs = self._collect_changed_inputs(self._failed_pairs, self.target.request.placeholders)
         inputs = replace(inputs, settings={**inputs.settings, **objects})
         return await self.isolation.run(list_input_secrets, inputs)
 
@@ -117,7 +117,7 @@ class FailedSources:
             roots=(changes.base, changes.head) if changes else (),
             files=files if changes else (),
             settings=_find_changed_settings(incomplete),
-            names=get_name_patterns(self.target.dispatch.compare),
+            names=get_name_patterns(self.target.request.settings),
             secrets=secrets,
             values=[values for render in renders for values in render.values],
             related=join_unique(obj for obj in list_objects(renders) if obj.kind == "Secret"),

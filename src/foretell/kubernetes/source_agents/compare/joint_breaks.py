@@ -28,11 +28,10 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.compare import compare_manifests
-from foretell.kubernetes.agent.manifests import DiffConfig, Manifests, make_cache_key
+from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import Review, collect_findings
 from foretell.kubernetes.findings.transition import Transition
-from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.source_agents.pairs import (
     PATH_KIND,
     Render,
@@ -41,9 +40,8 @@ from foretell.kubernetes.source_agents.pairs import (
     list_objects,
 )
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
-from foretell.model.digest import digest
+from foretell.kubernetes.sources.services import RenderServices
 from foretell.model.finding import Finding, ProblemKey, Severity
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.prose import ObjectKey
 
 _Breaks = dict[ProblemKey, Finding]
@@ -57,8 +55,8 @@ class JointCheck(Frozen):
         unaffected: The objects in it that belong to the target's other applications.
     """
 
-    tools: AgentTools
-    dispatch: DispatchContext
+    services: RenderServices
+    own_path: str
     pairs: SourcePairs
     cluster: str
     own_input: ClusterInput
@@ -78,17 +76,17 @@ class JointCheck(Frozen):
         if missed.keys() & applications.keys():
             # The target's own check knows more about its deployers. If it has only a note where
             # this one has a break for the same change, the peers aren't the reason.
-            same_change = await self._check_as_one(self._paths - {self._own_path}, self._paths)
+            same_change = await self._check_as_one(self._paths - {self.own_path}, self._paths)
             missed = {key: missed[key] for key in missed if key not in same_change}
 
-        earlier = {path for path in self._paths if path < self._own_path}
+        earlier = {path for path in self._paths if path < self.own_path}
         in_other_orders = await self._check_after(set()) | await self._check_after(earlier)
         for key in (missed.keys() & in_other_orders.keys()) - applications.keys():
             if not await self._depends_on_one_peer(key):
                 applications[key] = in_other_orders[key]
 
         for key in missed.keys() - applications.keys():
-            has_part = await self._depends_on(self._own_path, key)
+            has_part = await self._depends_on(self.own_path, key)
             if has_part and not await self._is_found_by_one_path(key):
                 applications[key] = _choose_application(self.own_input, missed[key])
 
@@ -96,31 +94,26 @@ class JointCheck(Frozen):
         for key, finding in missed.items():
             if key in applications:
                 by_application[applications[key]].append(finding)
-        return await self.tools.isolation.run(_mask, dict(by_application), self.own_input)
-
-    @property
-    def _own_path(self) -> str:
-        return self.dispatch.hints.own_path
+        return await self.services.tools.isolation.run(_mask, dict(by_application), self.own_input)
 
     @property
     def _paths(self) -> set[str]:
         """The target's path, and those of its related peers that the change affects."""
         affected = (pair for pair in self.pairs.peers.related if pair.is_affected)
-        return {self._own_path, *map(self._find_path, affected)}
+        return {self.own_path, *map(self._find_path, affected)}
 
     def _find_path(self, pair: SourcePair) -> str:
-        return pair.source.listed_path or self._own_path
+        return pair.source.listed_path or self.own_path
 
     async def _check_after(self, deployed: set[str]) -> dict[ProblemKey, str]:
         """Check the target's change after those of some paths. Map each problem to its cause."""
         objects = self._list_objects(self._select_renders(self.pairs.peers.related, deployed))
         values = [obj.value for obj in (*self.unaffected, *objects)]
-        return _index_applications(
-            await self._check(replace(self.own_input, related_objects=values))
-        )
+        cluster = replace(self.own_input, related_objects=values)
+        return _index_applications(await _check(self.services.tools, cluster))
 
     async def _depends_on_one_peer(self, problem: ProblemKey) -> bool:
-        for path in sorted(self._paths - {self._own_path}):
+        for path in sorted(self._paths - {self.own_path}):
             if await self._depends_on(path, problem):
                 return True
         return False
@@ -145,7 +138,6 @@ class JointCheck(Frozen):
         new = self._make_manifests(self._select_renders(pairs, after))
 
         own = self.own_input
-        config = DiffConfig(own.settings, own.placeholders, "the cluster", has_findings=False)
         deployers = (key for key in own.rendered_deployers if key and key.kind != PATH_KIND)
         cluster = ClusterInput(
             applications=(),
@@ -159,28 +151,10 @@ class JointCheck(Frozen):
             managed_namespaces=own.managed_namespaces,
             unrendered_policies=own.unrendered_policies,
         )
-
-        async def check() -> _Breaks:
-            try:
-                diff = (await compare_manifests(self.tools, old, new, config)).result
-            except AgentRejected:
-                return {}  # the target with the invalid object fails
-            assert diff.unmasked, "a comparison of manifests has real values"
-            changes = ComparedApplication(
-                diff.resources, diff.unmasked, new_releases=new.releases, old_releases=old.releases
-            )
-            return _index_breaks(await self._check(replace(cluster, applications=[changes])))
-
-        key = digest(
-            "joint-breaks",
-            make_cache_key(old, new, config),
-            encode(replace(cluster, secrets=frozenset())),
-            sorted(own.secrets),
+        tools = self.services.tools
+        return await tools.run_cache.call(
+            self.services.plan_id, _find_breaks, tools, old, new, cluster
         )
-        return await self.tools.run_cache.get_or_create(self.dispatch.plan_id, key, check)
-
-    async def _check(self, cluster: ClusterInput) -> Review:
-        return await collect_findings(cluster, self.tools.isolation, self.tools.api_servers)
 
     def _select_renders(self, pairs: Iterable[SourcePair], deployed: set[str]) -> list[Render]:
         """Return the heads of the `deployed` paths, and the bases of the others."""
@@ -204,7 +178,7 @@ class JointCheck(Frozen):
         for render in renders:
             source = render.source
             if source.rules and source.cluster == self.cluster:
-                deployer = source.deployed_by or ObjectKey(PATH_KIND, "", self._own_path)
+                deployer = source.deployed_by or ObjectKey(PATH_KIND, "", self.own_path)
                 members = tuple(obj.identity for obj in render.objects)
                 releases[deployer] = replace(source.rules, deployer=deployer, members=members)
 
@@ -215,6 +189,25 @@ class JointCheck(Frozen):
             is_partial=True,
             parsed={join_documents([obj]): obj.value for obj in objects},
         )
+
+
+async def _find_breaks(
+    tools: AgentTools, old: Manifests, new: Manifests, cluster: ClusterInput
+) -> _Breaks:
+    config = DiffConfig(cluster.settings, cluster.placeholders, "the cluster", has_findings=False)
+    try:
+        diff = (await compare_manifests(tools, old, new, config)).result
+    except AgentRejected:
+        return {}  # the target with the invalid object fails
+    assert diff.unmasked, "a comparison of manifests has real values"
+    changes = ComparedApplication(
+        diff.resources, diff.unmasked, new_releases=new.releases, old_releases=old.releases
+    )
+    return _index_breaks(await _check(tools, replace(cluster, applications=[changes])))
+
+
+async def _check(tools: AgentTools, cluster: ClusterInput) -> Review:
+    return await collect_findings(cluster, tools.isolation, tools.api_servers)
 
 
 def _index_breaks(review: Review) -> _Breaks:

@@ -73,9 +73,9 @@ async def find_shared_secrets(
         shared_objects,
         shared_values,
         application_objects,
-        settings=target.dispatch.compare,
+        settings=target.request.settings,
         secret_inputs=secret_inputs,
-        outside_git=target.outside_git,
+        outside_git=target.request.outside_git,
     )
 
 

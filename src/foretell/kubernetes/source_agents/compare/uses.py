@@ -25,9 +25,9 @@ from foretell.kubernetes.source_agents.pairs import (
 )
 from foretell.kubernetes.source_agents.problem_changes import list_differing_problems
 from foretell.kubernetes.sources.allowed_sources import is_unlisted
-from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import is_other_revision, may_be_mirror
+from foretell.kubernetes.sources.settings import SourceAccess
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.results.result import Done
@@ -79,12 +79,15 @@ def list_uses(
             deployer_name=mask(pair.source.deployed_by.name) if pair.source.deployed_by else "",
             deployer_key=pair.source.deployed_by and pair.source.deployed_by.masked(mask),
             paths=tuple(mask_path(location.path) for location in locations),
-            revision=mask(_find_other_revision(locations, target.config)),
+            revision=mask(_find_other_revision(locations, target.side.context.access)),
             namespace=mask(_get_target_namespace(pair.source)),
             diagnostic=diagnostic,
             missing_source=mask(missing_source),
-            may_read_mirror=any(may_be_mirror(location, target.config) for location in locations),
-            has_unknown_url=bool(locations) and is_unlisted(locations[0], target.config),
+            may_read_mirror=any(
+                may_be_mirror(location, target.side.context.access) for location in locations
+            ),
+            has_unknown_url=bool(locations)
+            and is_unlisted(locations[0], target.side.context.access),
             passes_values=any(_passes_values(render.source) for render in pair),
         )
 
@@ -94,10 +97,11 @@ def list_idle_uses(target: ComparedTarget, pairs: SourcePairs) -> Iterator[Sourc
 
     These are the other branches and tags that deployers track, and the files that they exclude.
     """
-    mask = target.make_mask(target.placeholders)
+    mask = target.make_mask(target.request.placeholders)
     renders = pairs.sides.head_or_base
     revisions = {
-        _find_other_revision(list_git_paths(render.source), target.config) for render in renders
+        _find_other_revision(list_git_paths(render.source), target.side.context.access)
+        for render in renders
     }
     for revision in sorted(filter(None, revisions)):
         yield SourceUse(files=(), deployer="", revision=mask(revision))
@@ -176,9 +180,9 @@ def _get_target_namespace(source: ObjectSource) -> str:
     return ""
 
 
-def _find_other_revision(locations: Sequence[GitPath], config: DirectoryConfig) -> str:
+def _find_other_revision(locations: Sequence[GitPath], access: SourceAccess) -> str:
     """Return the first branch or tag of this repository that isn't the planned one, or ""."""
     for location in locations:
-        if is_other_revision(location, config):
+        if is_other_revision(location, access):
             return location.revision
     return ""

@@ -4,17 +4,15 @@ An app of apps passes its values on to other charts, which may be skipped or dis
 then proves which values are secret, so only policy rules get them.
 """
 
-from functools import partial
-
 from foretell.engine.agent.interface import AgentTools
-from foretell.frozen import asdict, replace
+from foretell.frozen import replace
 from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.source_agents.compare.failed_sources import has_failed
 from foretell.kubernetes.source_agents.compare.shared_secrets import list_secret_manifests
 from foretell.kubernetes.source_agents.compare.target import ComparedTarget
 from foretell.kubernetes.source_agents.pairs import SourcePairs
 from foretell.kubernetes.sources.objects import join_documents
-from foretell.model.digest import derive_key_with_id, digest
+from foretell.model.digest import derive_key_with_id
 from foretell.model.results.result import Done
 from foretell.secrets.inputs import find_transformed_secrets
 from foretell.secrets.names import get_name_patterns
@@ -28,10 +26,10 @@ async def add_values_diff(
     """Add the masked diff of the merged values, if `diff` compares the objects of a chart."""
     root = pairs.root
     objects = diff.results[0].unmasked
-    if root.head_or_base.merged_values is None or objects is None or target.dispatch.application:
+    if root.head_or_base.merged_values is None or objects is None or target.request.application:
         return diff
 
-    secrets = target.placeholders
+    secrets = target.request.placeholders
     if not is_shown:  # a rule can still print the values
         layers = [layer for render in root for layer in render.values]
         secrets |= await tools.isolation.run(find_transformed_secrets, [], layers)
@@ -44,15 +42,14 @@ async def add_values_diff(
         related=[*of_peers, *(layer for render in root for layer in render.other_values)],
         secrets=sorted(secrets),
         object_secrets=sorted(objects.secrets),
-        outside_git=target.outside_git,
+        outside_git=target.request.outside_git,
         has_failed=has_failed(root),
     )
 
-    names = get_name_patterns(target.dispatch.compare)
+    names = get_name_patterns(target.request.settings)
     hmac_key = derive_key_with_id(tools.secret_key, "content")
-    result = await tools.derived.get_or_create(
-        digest("helm-values", vars(values), asdict(names)),
-        partial(tools.isolation.run, compare_masked_values, values, names, hmac_key),
+    result = await tools.derived.call(
+        tools.isolation.run, compare_masked_values, values, names, hmac_key
     )
     if not is_shown:
         result = replace(

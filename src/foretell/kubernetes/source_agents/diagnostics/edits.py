@@ -10,10 +10,10 @@ from string.templatelib import Template
 from typing import Any
 
 from foretell.kubernetes.deployers.chart_versions import ClusterRead
+from foretell.kubernetes.source_agents.compare.target import CompareRequest
 from foretell.kubernetes.source_agents.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.prose import Text, compose
 from foretell.reasons import Reason
 from foretell.text.wording import join_names, join_with_and
@@ -27,14 +27,14 @@ _QUERIES: Mapping[ClusterRead, tuple[str, Template]] = {
 
 
 def diagnose_edits(
-    pair: SourcePair, pairs: SourcePairs, dispatch: DispatchContext
+    pair: SourcePair, pairs: SourcePairs, request: CompareRequest
 ) -> Iterator[Diagnostic]:
     """Yield the diagnostics for the edited files of one source's charts."""
     if not (pair.base and pair.head and pair.is_affected):
         return
 
     subject = pair.source.deployed_by
-    unseen = pair.effects.unseen.difference(dispatch.hints.shown_files)
+    unseen = pair.effects.unseen.difference(request.shown_files)
     for read in _list_cluster_reads(pair):
         if templates := {
             path for path in unseen if read in pair.effects.cluster_reads.get(path, ())
@@ -43,13 +43,12 @@ def diagnose_edits(
             text = compose(t"no changed object comes from {_quote(templates)}, which {query}")
             yield Diagnostic.of(Reason.UNSEEN_EDIT, text.advise(advice), subject)
 
-    side = dispatch.current or dispatch.side  # a pull request can't list its own chart
-    has_guessed_values = side.guesses.has_guessed_values and subject is None
+    has_guessed_values = request.has_guessed_values and subject is None
     switches = _list_switches(pair)
     if pair is pairs.root and not any(pair.charts):  # a helmfile's files give its releases values
         releases = (other for other in pairs.affected if not other.source.has_manifest)
         switches = switches.union(*map(_list_switches, releases))
-    if dispatch.has_mandatory_rules:
+    if request.has_mandatory_rules:
         # Such a value may turn the edit on for this target too, whose rules then have to see it.
         lacks_switch = switches or any(_list_hidden_values(pair.head_or_base))
         unchecked = pair.effects.unseen if lacks_switch else unseen

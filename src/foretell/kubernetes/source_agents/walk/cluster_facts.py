@@ -4,7 +4,7 @@ Any directory or chart can deploy a CRD that another chart tests for in `.Capabi
 Argo CD cluster Secret that an ApplicationSet generates from. And only both revisions together
 show which Flux variables and Helm values are known in just one of them.
 
-The walk applies these facts to its render contexts, and starts over if the renders change them.
+The walk applies these facts to its render sides, and starts over if the renders change them.
 """
 
 import re
@@ -27,6 +27,7 @@ from foretell.kubernetes.source_agents.incomparable import find_left_out_objects
 from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.source_agents.readers import make_problem
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import MissingValue, SourceFailure, ValueOrigin
 from foretell.kubernetes.sources.reading import read_objects
@@ -45,7 +46,7 @@ _ApisByCluster = Mapping[str, tuple[str, ...]]
 
 
 class ClusterFacts(Frozen):
-    """The values for the `RenderContext` fields of the same names.
+    """The values for the fields of the same names in `WalkSide` and `RenderOptions`.
 
     Attributes:
         clusters: Argo CD's clusters. If neither side has any, they're unknown, because they may be
@@ -63,31 +64,30 @@ class ClusterFacts(Frozen):
     assumed_values: tuple[tuple[str, ...], ...] = ()
 
     @classmethod
-    def from_configs(cls, contexts: Sides[RenderContext]) -> Self:
+    def from_configs(cls, sides: Sides[WalkSide]) -> Self:
         """Return the initial facts: only the clusters that the config lists."""
-        return cls(contexts.map(_list_configured_clusters), crd_apis=contexts.map(lambda _: {}))
+        return cls(sides.map(_list_configured_clusters), crd_apis=sides.map(lambda _: {}))
 
     def for_one_path(self) -> Self:
         """Return the initial facts for a path of the cluster that has these final facts."""
         return type(self)(self.clusters, self.crd_apis, has_all_apis=True)
 
-    def apply(self, contexts: Sides[RenderContext]) -> Sides[RenderContext]:
-        """Return a copy of each side's context with these facts."""
+    def apply(self, sides: Sides[WalkSide]) -> Sides[WalkSide]:
+        """Return a copy of each side with these facts."""
 
-        def add_facts(context: RenderContext, clusters: list[ArgoCluster]) -> RenderContext:
+        def add_facts(side: WalkSide, clusters: list[ArgoCluster]) -> WalkSide:
+            options = replace(side.context.options, assumed_values=self.assumed_values)
             return replace(
-                context,
+                side,
+                context=replace(side.context, options=options),
                 clusters=clusters if any(self.clusters) else None,
                 unresolved_variables=self.unresolved_variables,
-                assumed_values=self.assumed_values,
             )
 
-        contexts = contexts.combine(self.clusters, add_facts)
-        return contexts.combine(
-            self.crd_apis, lambda context, apis: replace(context, crd_apis=apis)
-        )
+        sides = sides.combine(self.clusters, add_facts)
+        return sides.combine(self.crd_apis, lambda side, apis: replace(side, crd_apis=apis))
 
-    async def learn(self, pairs: SourcePairs, contexts: Sides[RenderContext]) -> Self:
+    async def learn(self, pairs: SourcePairs, sides: Sides[WalkSide]) -> Self:
         """Return the facts after these renders. They differ only if a render may be outdated."""
         return replace(
             self,
@@ -95,7 +95,7 @@ class ClusterFacts(Frozen):
             unresolved_variables=self.unresolved_variables or _find_variables_to_hide(pairs),
             assumed_values=self.assumed_values or _find_values_to_assume(pairs),
             crd_apis=self._learn_apis(pairs),
-            clusters=await self._learn_clusters(pairs, contexts),
+            clusters=await self._learn_clusters(pairs, sides),
         )
 
     def _learn_apis(self, pairs: SourcePairs) -> Sides[_ApisByCluster]:
@@ -108,11 +108,11 @@ class ClusterFacts(Frozen):
         return apis if any(_may_depend_on(render, changed) for render in renders) else self.crd_apis
 
     async def _learn_clusters(
-        self, pairs: SourcePairs, contexts: Sides[RenderContext]
+        self, pairs: SourcePairs, sides: Sides[WalkSide]
     ) -> Sides[list[ArgoCluster]]:
         if not any(map(may_use_clusters, list_objects(pairs.renders))):
             return self.clusters
-        return await contexts.combine_async(_list_objects_by_revision(pairs), _find_clusters)
+        return await sides.combine_async(_list_objects_by_revision(pairs), _find_clusters)
 
 
 def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
@@ -215,23 +215,22 @@ def _list_objects_by_revision(pairs: SourcePairs) -> Sides[list[RenderedObject]]
     return Sides([*only_in_head, *revisions.base], [*only_in_base, *revisions.head])
 
 
-def _list_configured_clusters(context: RenderContext) -> list[ArgoCluster]:
-    clusters = context.config.clusters
+def _list_configured_clusters(side: WalkSide) -> list[ArgoCluster]:
+    clusters = side.gitops.clusters
     return [ArgoCluster(**cluster.model_dump(exclude={"environment"})) for cluster in clusters]
 
 
-async def _find_clusters(
-    context: RenderContext, objects: Sequence[RenderedObject]
-) -> list[ArgoCluster]:
+async def _find_clusters(side: WalkSide, objects: Sequence[RenderedObject]) -> list[ArgoCluster]:
     """Return the clusters of one revision. `select_clusters` later keeps the last of each name."""
     clusters = []
-    for path in context.config.cluster_secrets:
+    context = side.with_origins(tracks_origins=False).context
+    for path in side.gitops.cluster_secrets:
         clusters += await _read_clusters_at(context, path)
     secrets = list(filter(may_define_cluster, objects))
     clusters += await context.tools.isolation.run(read_clusters, secrets)
     clusters = mark_confined_clusters(clusters, objects)
 
-    configured = _list_configured_clusters(context)
+    configured = _list_configured_clusters(side)
     if not configured:
         return clusters
     # The clusters in the config take the place of those whose Secrets are unreadable.
@@ -245,7 +244,7 @@ async def _read_clusters_at(context: RenderContext, path: str) -> list[ArgoClust
     try:
         if not safe_join(context.root, path).exists():
             return []
-        output = await replace(context, tracks_origins=False).render(Directory(GitPath(path)))
+        output = await context.render(Directory(GitPath(path)))
         read = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
     except (AgentRejected, InvalidRequest) as error:
         problem = make_problem(None, error, may_be_spurious=False)

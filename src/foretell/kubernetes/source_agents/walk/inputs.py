@@ -15,7 +15,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.argocd import named_paths as argo
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.flux import references as flux
-from foretell.kubernetes.inputs import Inputs, encode
+from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.source_agents.name_references import is_original_name
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render
 from foretell.kubernetes.source_agents.readers import is_deployer, wraps_deployer
@@ -25,6 +25,7 @@ from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem, UnreadableDeployers
 from foretell.kubernetes.sources.specs import GitPath, Variables
 from foretell.reasons import Reason
+from foretell.system.cache_keys import encode
 from foretell.system.reads import Reads
 from foretell.text.nested import get_field
 from foretell.text.yaml import dump, load_documents
@@ -89,7 +90,7 @@ async def _estimate_from_paths(
 ) -> Inputs:
     """Return all files that may be read through the paths in a deployer or HelmChart."""
     if manifest.group == "argoproj.io" or wraps_deployer(manifest):
-        paths = await inspector.finder.compute(manifest.text, _list_named_paths, manifest)
+        paths = await inspector.finder.compute(_list_named_paths, manifest)
         return await inspector.find_possible_inputs(paths)
 
     # The groups are `source.toolkit.fluxcd.io` and `source.extensions.fluxcd.io`.

@@ -17,6 +17,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.source_agents.pairs import DeployerKey, ObjectSource, Render, SourcePairs
 from foretell.kubernetes.source_agents.render import render_source, run_batches
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.source_agents.walk.cluster_facts import ClusterFacts
 from foretell.kubernetes.source_agents.walk.inputs import find_hidden_inputs, find_indirect_changes
 from foretell.kubernetes.source_agents.walk.own_repositories import (
@@ -25,7 +26,7 @@ from foretell.kubernetes.source_agents.walk.own_repositories import (
 )
 from foretell.kubernetes.source_agents.walk.result import build_result
 from foretell.kubernetes.source_agents.walk.selectors import select_sources
-from foretell.kubernetes.source_agents.walk.state import RenderReason, WalkState
+from foretell.kubernetes.source_agents.walk.state import RenderReason, WalkRequest, WalkState
 from foretell.kubernetes.source_agents.walk.tree import (
     Node,
     SpecReadiness,
@@ -39,8 +40,7 @@ from foretell.kubernetes.source_agents.walk.unrendered_policies import has_enfor
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import DeployerChain
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
-from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.model.inputs.dispatch import DispatchContext
+from foretell.kubernetes.sources.rendering import check_render_size
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.isolation.process import LimitExceeded
@@ -56,20 +56,20 @@ class Walk(NamedTuple):
     """The result of walking a target's sources.
 
     Attributes:
-        context: The head's context, or the base's if there is no head. It has the clusters and
-            CRDs that the renders have revealed.
+        side: The head, or the base if there is no head. It has the clusters and CRDs that the
+            renders have revealed.
     """
 
     pairs: SourcePairs
-    context: RenderContext
+    side: WalkSide
     facts: ClusterFacts
 
 
 async def walk_sources(
     roots: Sides[Sequence[ObjectSource]],
-    contexts: Sides[RenderContext],
+    sides: Sides[WalkSide],
     finder: InputFinder | None,
-    dispatch: DispatchContext,
+    request: WalkRequest,
     *,
     facts: ClusterFacts | None = None,
 ) -> Walk:
@@ -87,39 +87,39 @@ async def walk_sources(
         AgentUnavailable, MachineFailure: A render failed for a reason other than its source, or
             an affected source exceeds a limit in the head.
     """
-    return await _finish(await _walk(roots, contexts, finder, dispatch, facts=facts))
+    return await _finish(await _walk(roots, sides, finder, request, facts=facts))
 
 
 async def walk_unless_affected(
     roots: Sides[Sequence[ObjectSource]],
-    contexts: Sides[RenderContext],
+    sides: Sides[WalkSide],
     finder: InputFinder,
-    dispatch: DispatchContext,
+    request: WalkRequest,
 ) -> Walk | None:
     """Like `walk_sources`, but return None as soon as a source turns out to be affected."""
-    end = await _walk(roots, contexts, finder, dispatch, stops_if_affected=True)
+    end = await _walk(roots, sides, finder, request, stops_if_affected=True)
     return None if end.state.affected else await _finish(end)
 
 
 async def walk_to_application(
-    roots: Sides[Sequence[ObjectSource]], contexts: Sides[RenderContext], dispatch: DispatchContext
+    roots: Sides[Sequence[ObjectSource]], sides: Sides[WalkSide], request: WalkRequest
 ) -> Walk:
-    """Like `walk_sources`, for one revision and the application in the `RenderHints`."""
-    context = contexts.head_or_base
+    """Like `walk_sources`, for one revision and the application in the request."""
+    context = sides.head_or_base.context
     # Nothing changes, but the searches for words need the inputs of each source.
     changes = Changes(context.root, context.root, frozenset(), frozenset(), frozenset())
     finder = InputFinder(changes, context.tools.isolation, validates=False)
-    return await walk_sources(roots, contexts, finder, dispatch)
+    return await walk_sources(roots, sides, finder, request)
 
 
 async def walk_to_policies(
     roots: Sides[Sequence[ObjectSource]],
-    contexts: Sides[RenderContext],
+    sides: Sides[WalkSide],
     finder: InputFinder | None,
-    dispatch: DispatchContext,
+    request: WalkRequest,
 ) -> bool:
     """Like `walk_sources`, but only return whether a source seems to enforce a policy."""
-    end = await _walk(roots, contexts, finder, dispatch)
+    end = await _walk(roots, sides, finder, request)
     return await has_enforcing_source(end.state)
 
 
@@ -130,20 +130,20 @@ class _End(NamedTuple):
 
 async def _finish(end: _End) -> Walk:
     pairs = await build_result(end.state, has_final_facts=end.has_final_facts)
-    return Walk(pairs, end.state.contexts.head_or_base, end.state.facts)
+    return Walk(pairs, end.state.sides.head_or_base, end.state.facts)
 
 
 async def _walk(
     roots: Sides[Sequence[ObjectSource]],
-    contexts: Sides[RenderContext],
+    sides: Sides[WalkSide],
     finder: InputFinder | None,
-    dispatch: DispatchContext,
+    request: WalkRequest,
     *,
     facts: ClusterFacts | None = None,
     stops_if_affected: bool = False,
 ) -> _End:
-    facts = facts or ClusterFacts.from_configs(contexts)
-    state = WalkState(dispatch, await start_trees(roots, facts.apply(contexts), finder), facts)
+    facts = facts or ClusterFacts.from_configs(sides)
+    state = WalkState(request, await start_trees(roots, facts.apply(sides), finder), facts)
 
     while not (stops_if_affected and state.affected):
         if selected := await select_sources(state):
@@ -153,7 +153,7 @@ async def _walk(
         elif state.waiting:
             state = await _stop_waiting(state)
         else:
-            facts = await state.facts.learn(state.pairs, state.contexts)
+            facts = await state.facts.learn(state.pairs, state.sides)
             if facts == state.facts or state.restarts == _MAX_RESTARTS:
                 break
             state = await _start_over(state, facts)
@@ -215,9 +215,9 @@ async def _start_over(state: WalkState, facts: ClusterFacts) -> WalkState:
 
     # Discard the selection: a source may have differed only because a fact was missing.
     roots = state.trees.map(lambda tree: tree.roots)
-    trees = await start_trees(roots, facts.apply(state.contexts), state.finder)
+    trees = await start_trees(roots, facts.apply(state.sides), state.finder)
     return WalkState(
-        state.dispatch, trees, facts, restarts=state.restarts + 1, earlier_values=values
+        state.request, trees, facts, restarts=state.restarts + 1, earlier_values=values
     )
 
 
@@ -256,16 +256,19 @@ def _group_by_render(state: WalkState) -> list[list[Node]]:
 
 async def _render_node(state: WalkState, tree: Tree, node: Node) -> Render:
     reason = state.reasons[node.fingerprint]
-    context = replace(tree.context, tracks_origins=state.tracks_origins[node.source.key])
-    # Finding random values takes a second render, which only diffs and policy rules use.
-    if reason.is_for_checks and not state.dispatch.has_mandatory_rules:
-        context = replace(context, finds_random_values=False)
+    options = replace(
+        tree.context.options,
+        tracks_origins=state.tracks_origins[node.source.key],
+        # Finding random values takes a second render, which only diffs and policy rules use.
+        finds_random_values=state.request.has_mandatory_rules or not reason.is_for_checks,
+    )
+    side = replace(tree.side, context=replace(tree.context, options=options))
 
     name = _name_for_log(tree, node)
     purpose = f"{_RESTART_REASON}: {name}: {reason}" if state.restarts else f"{name}: {reason}"
     with explain_tools(purpose), report_activity(name):
         try:
-            return await render_source(context, node.source)
+            return await render_source(side, node.source)
         except LimitExceeded as error:
             is_edited = reason is RenderReason.AFFECTED or node in state.unpaired
             if is_edited and tree is state.trees.head:
@@ -306,7 +309,7 @@ def _choose_origin_tracking(state: WalkState) -> dict[DeployerKey, bool]:
     A report names only the files of changed objects. The first decision for a deployer holds for
     both sides, so that kustomize's origin annotation can't make them differ.
     """
-    is_enabled = state.trees.head_or_base.context.tracks_origins
+    is_enabled = state.trees.head_or_base.context.options.tracks_origins
     choices = dict(state.tracks_origins)
     for node in state.pending:
         reason = state.reasons[node.fingerprint]

@@ -30,7 +30,7 @@ def recognize_repositories(state: WalkState) -> frozenset[FluxReference]:
         # directories to pass off any repository as this one.
         is_trusted = tree is state.trees.base_or_head
         for reference, deployers in find_missing_repositories(tree).items():
-            is_listed = reference.alias in tree.context.config.repo_aliases
+            is_listed = reference.alias in tree.context.access.planned_urls
             is_plausible = is_trusted and not _already_deploys_any_path(tree, deployers)
             if is_listed or (is_plausible and _has_enough_paths(tree.context.root, deployers)):
                 recognized.add(reference)
@@ -42,7 +42,7 @@ def list_own_repositories(state: WalkState, tree: Tree) -> list[FluxReference]:
 
     Those are the recognized ones. With `assumes_sources`, a lack of contrary evidence is enough.
     """
-    assumes_sources = state.dispatch.assumes_sources
+    assumes_sources = state.trees.head_or_base.context.access.assumes_sources
     references = []
     for reference, deployers in find_missing_repositories(tree).items():
         is_assumed = assumes_sources and not _already_deploys_any_path(tree, deployers)
@@ -54,7 +54,7 @@ def list_own_repositories(state: WalkState, tree: Tree) -> list[FluxReference]:
 def list_unconfirmed_repositories(state: WalkState) -> frozenset[str]:
     """Return the recognized names that `repoAliases` lacks, such as `GitRepository/fleet`."""
     aliases = frozenset(reference.alias for reference in state.recognized_repositories)
-    return aliases.difference(state.trees.base_or_head.context.config.repo_aliases)
+    return aliases.difference(state.trees.base_or_head.context.access.planned_urls)
 
 
 def find_missing_repositories(tree: Tree) -> dict[FluxReference, list[RenderedObject]]:

@@ -76,7 +76,7 @@ async def select_related(state: WalkState) -> Reasons:
         # Local sources may lead to more relevant charts, so those wait for a later round.
         if local := related.keys() - remote:
             selected |= {fingerprint: related[fingerprint] for fingerprint in local}
-        elif state.dispatch.has_mandatory_rules:
+        elif state.request.has_mandatory_rules:
             selected |= related  # a rule that can block the merge needs all findings
         else:
             selected |= islice(related.items(), _compute_budget(state, cluster))

@@ -10,7 +10,7 @@ from typing import Any
 
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.source_agents.missing_objects import explain_missing_objects
 from foretell.kubernetes.source_agents.pairs import DeployerKey, Render, SourcePairs
 from foretell.kubernetes.source_agents.walk.own_repositories import list_unconfirmed_repositories
@@ -33,7 +33,6 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.prose import compose
 from foretell.reasons import Reason
-from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Changes
 from foretell.text.paths import list_parents
 
@@ -149,13 +148,13 @@ async def _read_values(
 
     # The result is cached, because many targets can have the same estimate.
     paths = sorted({path for node in nodes for path in node.inputs.paths})
-    names = get_name_patterns(tree.context.compare)
+    names = tree.context.settings.secret_names
     # A HelmRelease's values are always searched. If its directory wasn't built, only that
     # directory's files have them.
     with_releases = (node.inputs.paths for node in nodes if node.inputs.includes_charts)
     files = ValueFiles(paths, always_parsed=sorted(set[str]().union(*with_releases)))
-    arguments = tree.context.root, files, names, only_secret_objects
-    documents = await finder.compute(encode(arguments), read_possible_secrets, *arguments)
+    root = tree.context.root
+    documents = await finder.compute(read_possible_secrets, root, files, names, only_secret_objects)
 
     values = {}
     for node in nodes:
@@ -197,7 +196,7 @@ def _find_old_spec_problems(state: WalkState, changes: Changes) -> dict[Node, li
     """
     base = state.trees.base
     head = state.trees.head
-    if not (base and head and state.dispatch.has_mandatory_rules):
+    if not (base and head and state.request.has_mandatory_rules):
         return {}
     unpaired = set(state.unpaired)
     old_nodes = [node for node in base.nodes if node in unpaired and node.source.deployer]

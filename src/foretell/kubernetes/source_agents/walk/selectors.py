@@ -53,7 +53,6 @@ from foretell.kubernetes.source_agents.walk.word_search import (
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.inputs.hints import RenderHints
 from foretell.prose import ObjectKey
 from foretell.text.nested import get_field, get_map
 
@@ -83,8 +82,8 @@ async def select_sources(state: WalkState) -> Reasons:
 
 def _list_selectors(state: WalkState) -> Iterator[_Selector]:
     """Yield the selectors for which the walk has come far enough."""
-    if isinstance(state.dispatch.hints, RenderHints):
-        yield partial(_select_for_application, state.dispatch.hints.application)
+    if (application := state.request.only_application) is not None:
+        yield partial(_select_for_application, application)
         if not state.pending:
             yield from (_select_missing_definitions, _select_releases_of_unclear_repositories)
             yield from (_select_cluster_secrets, _select_crds_for_charts)
@@ -186,7 +185,7 @@ async def _select_all_if_required(state: WalkState) -> Reasons:
 
 async def _select_parents_of_local_sources(state: WalkState) -> Reasons:
     """The sources whose deployers may read this repository, and so may lead to a changed file."""
-    follows = any(tree.context.config.follow for tree in state.trees)
+    follows = any(tree.side.gitops.follow for tree in state.trees)
     if not (follows and state.finder and state.skipped):
         return {}
 
@@ -327,7 +326,7 @@ async def _select_crds_for_charts(state: WalkState) -> Reasons:
 
 async def _select_whole_applications(state: WalkState) -> Reasons:
     """All sources of each affected application, if a mandatory rule reads all its objects."""
-    if not state.dispatch.needs_all_objects:
+    if not state.request.needs_all_objects:
         return {}
     applications = {
         node: _find_application(tree, node) for tree in state.trees for node in tree.admitted
@@ -381,7 +380,7 @@ def _find_application(tree: Tree, node: Node) -> ObjectKey | None:
 
     None stands for the target itself, which has all objects outside of any application.
     """
-    kinds = {PATH_KIND, *APPLICATION_KINDS} if tree.context.config.application_rows else {PATH_KIND}
+    kinds = {PATH_KIND, *APPLICATION_KINDS} if tree.side.gitops.application_rows else {PATH_KIND}
     for deployer in reversed(node.source.deployers):
         if deployer and deployer.kind in kinds:
             return deployer

@@ -18,16 +18,16 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Any
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.inputs import InputFinder, TokenIndex
 from foretell.kubernetes.source_agents.pairs import DeployerKey, SourcePairs, list_objects
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.source_agents.walk.cluster_facts import ClusterFacts
 from foretell.kubernetes.source_agents.walk.pairing import make_pairs
 from foretell.kubernetes.source_agents.walk.tree import Node, Tree
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.inputs.dispatch import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.isolation.sandbox import Isolation
 
@@ -81,12 +81,29 @@ Reasons = dict[str, RenderReason]
 """Some sources by their fingerprint, each with the reason to render it."""
 
 
+class WalkRequest(Frozen):
+    """Which sources a plan needs besides the affected ones.
+
+    Attributes:
+        plans_all: Render every source, as for `foretell plan --all`.
+        has_mandatory_rules: A policy rule can block the change, so nothing may be hidden from it.
+        needs_all_objects: Such a rule reads unchanged objects too.
+        only_application: For `foretell render`: the name, namespace or kind of the only
+            applications that need their objects.
+    """
+
+    plans_all: bool
+    has_mandatory_rules: bool
+    needs_all_objects: bool
+    only_application: str | None
+
+
 @dataclass(frozen=True, eq=False)
 class WalkState:
     """Both trees, and the sources that are selected in them.
 
     Attributes:
-        facts: The facts that the trees' render contexts have.
+        facts: The facts that the trees' sides have.
         reasons: The reason for each selected fingerprint, even if it's no longer in a tree.
         tracks_origins: For each rendered deployer, whether kustomize records its objects' files.
         recognized_repositories: The undefined GitRepositories for which there is evidence that
@@ -95,7 +112,7 @@ class WalkState:
         earlier_values: Values from before a restart that must still be masked.
     """
 
-    dispatch: DispatchContext
+    request: WalkRequest
     trees: Sides[Tree]
     facts: ClusterFacts
     reasons: Mapping[str, RenderReason] = field(default_factory=dict)
@@ -115,14 +132,14 @@ class WalkState:
         return self.trees.head_or_base.context.tools.isolation
 
     @property
-    def contexts(self) -> Sides[RenderContext]:
-        """The contexts for renders outside of the trees, which have a limit of their own."""
-        return self.trees.map(lambda tree: tree.context.reset_limit())
+    def sides(self) -> Sides[WalkSide]:
+        """The sides for renders outside of the trees, which have a limit of their own."""
+        return self.trees.map(lambda tree: tree.side.reset_limit())
 
     @property
     def renders_all(self) -> bool:
         """Whether no source may be skipped, and the sides share no render."""
-        return self.dispatch.plans_all or not (self.finder and self.trees.base and self.trees.head)
+        return self.request.plans_all or not (self.finder and self.trees.base and self.trees.head)
 
     @cached_property
     def nodes(self) -> list[Node]:

@@ -15,7 +15,7 @@ its former descendants are no longer part of the tree.
 """
 
 import posixpath
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from functools import cached_property
@@ -27,9 +27,10 @@ from foretell.kubernetes.flux.references import (
     FluxReference,
     make_own_source,
 )
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render, list_objects
 from foretell.kubernetes.source_agents.readers import DeployerReading, is_deployer, read_deployers
+from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.source_agents.walk.definitions import Definitions
 from foretell.kubernetes.source_agents.walk.inputs import find_source_inputs
 from foretell.kubernetes.source_agents.walk.local_charts import find_unchanged_charts
@@ -41,6 +42,7 @@ from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.digest import digest
 from foretell.model.sides import Sides
 from foretell.prose import ObjectKey
+from foretell.system.cache_keys import encode
 
 MAX_INPUT_BYTES = 512 * 1024**2
 """The limit for the `Inputs` of a tree. They're kept outside the sandbox's memory limit."""
@@ -115,11 +117,15 @@ class Tree:
         nodes: Level by level, starting with those of the roots.
     """
 
-    context: RenderContext
+    side: WalkSide
     finder: InputFinder | None
     roots: Sequence[ObjectSource]
     nodes: Sequence[Node]
     definitions: Definitions = field(default_factory=Definitions)
+
+    @property
+    def context(self) -> RenderContext:
+        return self.side.context
 
     @cached_property
     def admitted(self) -> list[Node]:
@@ -151,21 +157,21 @@ class Tree:
 
 
 async def start_trees(
-    roots: Sides[Sequence[ObjectSource]], contexts: Sides[RenderContext], finder: InputFinder | None
+    roots: Sides[Sequence[ObjectSource]], sides: Sides[WalkSide], finder: InputFinder | None
 ) -> Sides[Tree]:
     """Return trees that have only the roots, without renders. A root never waits."""
 
-    async def start(sources: Sequence[ObjectSource], context: RenderContext) -> Tree:
-        settings = context.settings_key
+    async def start(sources: Sequence[ObjectSource], side: WalkSide) -> Tree:
+        settings = side.settings_fingerprint
         nodes = [Node(source, _make_fingerprint(source, settings)) for source in sources]
-        return await admit(Tree(context, finder, sources, nodes), SpecReadiness.UNREADABLE)
+        return await admit(Tree(side, finder, sources, nodes), SpecReadiness.UNREADABLE)
 
-    return await roots.combine_async(contexts, start)
+    return await roots.combine_async(sides, start)
 
 
 async def add_renders(tree: Tree, rendered: Mapping[Node, Node]) -> Tree:
     """Replace nodes with their rendered copies, and return the tree that follows from those."""
-    if not tree.context.config.follow:
+    if not tree.side.gitops.follow:
         return tree.with_nodes(rendered)
 
     definitions = tree.definitions
@@ -246,49 +252,40 @@ async def _read_specs(
     if not deployers:
         return {}
     tools = tree.context.tools
-    readings = await tools.derived.get_or_create(
-        digest("specs", _make_cache_key(deployers), _make_cache_key(tree.definitions.objects)),
-        lambda: tools.isolation.run(read_deployers, deployers, tree.definitions.objects),
+    readings = await tools.derived.call(
+        tools.isolation.run, read_deployers, deployers, tree.definitions.objects
     )
 
-    settings = tree.context.settings_key
+    settings = tree.side.settings_fingerprint
     nodes = {}
     for deployer, reading in zip(deployers, readings, strict=True):
-        source = _make_source(deployer, reading, tree.context)
+        source = _make_source(deployer, reading, tree.side)
         nodes[deployer] = Node(source, _make_fingerprint(source, settings), reading.references)
     return nodes
 
 
-def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[object, ...]]:
-    """Besides the YAML, a spec depends on each object's placeholders and direct deployer."""
-    return [
-        (manifest.cluster, manifest.text, manifest.deployed_by, encode(manifest.placeholders))
-        for manifest in objects
-    ]
-
-
 def _make_source(
-    deployer: RenderedObject, reading: DeployerReading, context: RenderContext
+    deployer: RenderedObject, reading: DeployerReading, side: WalkSide
 ) -> ObjectSource:
     """Combine a deployer's spec with the variables and clusters from `cluster_facts.py`."""
     spec = reading.spec
     if isinstance(spec, DeploySpec):
-        hidden = context.unresolved_variables.get(deployer.title)
+        hidden = side.unresolved_variables.get(deployer.title)
         if spec.variables and hidden:
             spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
-        if context.clusters is not None:
-            spec = add_clusters(spec, context.clusters, deployer)
+        if side.clusters is not None:
+            spec = add_clusters(spec, side.clusters, deployer)
     return ObjectSource(deployer, spec, reading.rules)
 
 
-def _make_fingerprint(source: ObjectSource, context_settings: str) -> str:
+def _make_fingerprint(source: ObjectSource, settings: str) -> str:
     if isinstance(source.spec, DeploySpec):
         definition = encode(source.spec)
     else:
         # If the spec is unreadable, any edit of the deployer's YAML may change its objects.
         deployer_text = source.deployer.text if source.deployer else None
         definition = encode((source.spec.identity, deployer_text))
-    return digest("node", context_settings, *source.key, definition, source.inputs.settings)
+    return digest("node", settings, *source.key, definition, source.inputs.settings)
 
 
 async def fingerprint_sources(tree: Tree, node: Node) -> tuple[str | None, ...]:
@@ -304,7 +301,7 @@ async def fingerprint_sources(tree: Tree, node: Node) -> tuple[str | None, ...]:
     for source_spec in spec.sources:
         source = replace(node.source, spec=replace(spec, sources=(source_spec,)))
         inputs = await find_source_inputs(inspector, source, tree.definitions.objects)
-        fingerprint = _make_fingerprint(source, tree.context.settings_key)
+        fingerprint = _make_fingerprint(source, tree.side.settings_fingerprint)
         fingerprints.append(None if inputs.are_changed_by(tree.finder.changes) else fingerprint)
     return tuple(fingerprints)
 

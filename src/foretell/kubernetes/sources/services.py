@@ -1,17 +1,22 @@
-"""The renderers, caches and concurrency limit that all renders of an agent share."""
+"""The tools, caches and limits of renders. They do the work, but don't affect a result."""
 
 import asyncio
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from itertools import count
 from typing import Any, Protocol
 
 from msgspec import field
 
+from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen
 from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.specs import SourceSpec
+from foretell.model.plan import PlanId
+from foretell.model.results.round_facts import RemoteVersion
+from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.memory_cache import PlanCache, RunCache
 
 _MAX_CACHED_FETCHES = 10_000
@@ -60,3 +65,28 @@ class SharedRenderState(Frozen):
     def find_renderer(self, source: SourceSpec) -> _Renderer:
         """Return the renderer for this type of source."""
         return next(renderer for renderer in self.renderers if renderer.source_type is type(source))
+
+
+class RenderServices(Frozen):
+    """The services for the renders of one plan.
+
+    Attributes:
+        plan_id: The scope of the caches.
+        fetched: Collects the version of each remote that a render uses, for the report.
+        source_counter: Counts the rendered sources, for their limit.
+    """
+
+    tools: AgentTools
+    checkouts: CheckoutProvider
+    shared: SharedRenderState
+    plan_id: PlanId
+    fetched: set[RemoteVersion] = field(default_factory=set)
+    source_counter: Iterator[int] = field(default_factory=count)
+
+    @property
+    def key_content(self) -> AgentTools:
+        return self.tools
+
+    async def run_once[T](self, step: Callable[..., T], *args: object) -> T:
+        """Call `step` in the sandbox, once for equal arguments while the files stay the same."""
+        return await self.tools.run_cache.call(self.plan_id, self.tools.isolation.run, step, *args)
