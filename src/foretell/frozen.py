@@ -24,6 +24,9 @@ import msgspec
 
 T = TypeVar("T")  # a `type` statement would hide the metadata of `NoRepr`
 
+DERIVED: Final = {"is_derived": True}
+"""The `metadata` of a dataclass's field that only saves work, so that cache keys can omit it."""
+
 _NO_REPR: Final = "no repr"
 NoRepr = Annotated[T, _NO_REPR]
 """The type of a `Frozen` field that `repr` omits, because it's large or may contain a secret."""
@@ -74,11 +77,12 @@ def get_fields(value: Any) -> dict[str, Any]:
     return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
 
 
-def list_compared_values(value: Any) -> tuple[Any, ...]:
-    """Return the values of the fields that `==` compares."""
+def list_input_values(value: Any) -> tuple[Any, ...]:
+    """Return the values of all fields but the `DERIVED` ones."""
     if isinstance(value, Frozen):
         return msgspec.structs.astuple(value)
-    return tuple(getattr(value, field.name) for field in dataclasses.fields(value) if field.compare)
+    fields = (field for field in dataclasses.fields(value) if field.metadata != DERIVED)
+    return tuple(getattr(value, field.name) for field in fields)
 
 
 def asdict(value: Any) -> dict[str, Any]:

@@ -60,7 +60,7 @@ async def find_wrong_places(cached: object, step: partial[Any]) -> set[Place]:
 def check_hits() -> Iterator[None]:
     """Fail at the end if a hit was wrong. A plan would report an earlier error as its own."""
     call = MemoryCache._call
-    problems = []
+    problems = list[object]()
 
     async def call_and_check(cache: MemoryCache, scope: str, step: partial[Any]) -> Any:
         is_hit = make_key(scope, step) in cache._tasks

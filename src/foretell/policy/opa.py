@@ -18,10 +18,11 @@ import asyncio
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest, Problem, ToolUnusable
-from foretell.frozen import Frozen
+from foretell.frozen import DERIVED, Frozen
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
 from foretell.policy.conftest_rules import ConftestRules
@@ -57,6 +58,12 @@ class Inspection(Frozen):
     module: Module | None
     errors: Sequence[RegoError] = ()
     warnings: Sequence[RegoError] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _RuleSource:
+    rego: str
+    module: Module | None = field(metadata=DERIVED)
 
 
 class Opa(Service):
@@ -116,13 +123,15 @@ class Opa(Service):
 
     async def _get_inspection(self, rego: str, compiled: Mapping[str, Module]) -> Inspection:
         try:
-            return await self._inspections.call(self._inspect, rego, compiled.get(rego))
+            return await self._inspections.call(
+                self._inspect, _RuleSource(rego, compiled.get(rego))
+            )
         except ProcessError as error:  # not cached: OPA itself may have failed, not the rule
             return Inspection(None, [RegoError(0, describe_failure(error))])
 
-    async def _inspect(self, rego: str, compiled: Module | None) -> Inspection:
+    async def _inspect(self, rule: _RuleSource) -> Inspection:
         try:
-            module = compiled or await self.compile(rego)
+            module = rule.module or await self.compile(rule.rego)
         except EvaluationFailed as error:
             return Inspection(None, _explain_compile_failure(error))
         return _inspect_module(module, has_plugins=self._has_plugins)

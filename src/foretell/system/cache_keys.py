@@ -3,8 +3,8 @@
 A key that is written by hand can forget an input, and then gives one target the result of another.
 So a cached step gets all that it depends on as arguments, and each of them is one of these:
 
-- Data, such as JSON values, paths and frozen classes. As for `==`, the order of a mapping's keys
-  and the fields with `compare=False` don't count.
+- Data, such as JSON values, paths and frozen classes. The order of a mapping's keys and the fields
+  that are marked as `DERIVED` don't count.
 - A function that is defined at module level, or a method of an object that can be encoded.
 - An object with `key_content`, which stands for it. A chart's files have their digest, so that
   equal copies share a result. A `Service` has nothing.
@@ -26,7 +26,7 @@ from types import FunctionType, MethodType
 
 from pydantic import BaseModel
 
-from foretell.frozen import has_fields, list_compared_values
+from foretell.frozen import has_fields, list_input_values
 
 _SALT = os.urandom(16)
 """Arguments have secrets. With a salt, not even a short one can be guessed from a key."""
@@ -63,12 +63,12 @@ def _make_serializable(value: object) -> object:
     if hasattr(value, "key_content"):
         return name, value.key_content
     if has_fields(value):
-        return name, *list_compared_values(value)
+        return name, *list_input_values(value)
 
     match value:
         case PurePath():
             return str(value)
-        case Enum() | Decimal() | timedelta() | date():
+        case Enum() | Decimal() | timedelta() | date() | Exception():
             return name, str(value)
         case bytes():
             return hashlib.sha256(value).hexdigest()

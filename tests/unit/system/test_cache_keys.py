@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from foretell.frozen import Frozen, replace
+from foretell.frozen import DERIVED, Frozen, replace
 from foretell.kubernetes.sources.settings import SourceAccess
 from foretell.system.cache_keys import Service, make_key
 from foretell.system.memory_cache import ContentCache
@@ -22,7 +22,8 @@ from tests.support.caches import check_hits
 @dataclass(frozen=True)
 class Document:
     text: str
-    parsed: object = field(default=None, compare=False)
+    parsed: object = field(default=None, metadata=DERIVED)
+    is_pruned: bool = field(default=False, compare=False)
 
 
 class Copy(Frozen):
@@ -59,6 +60,7 @@ async def render_with_directory(copy: Copy) -> list[str]:
         (None, ""),
         (["a", "b"], ["b", "a"]),
         (b"a", b"b"),
+        (Document("a"), Document("a", is_pruned=True)),
         (Path("base"), Path("head")),
         (render, render_with_directory),
         (partial(render, Copy("a", "")), partial(render, Copy("b", ""))),

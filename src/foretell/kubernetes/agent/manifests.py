@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from foretell.frozen import Frozen, replace
+from foretell.frozen import Frozen, get_fields, replace
 from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
 from foretell.kubernetes.deployers.helm_objects import remove_objects
 from foretell.kubernetes.deployers.releases import ReleaseObjects
@@ -32,6 +32,7 @@ class Manifests:
             checked": fields that are random on the other side then count as random here.
         namespace: The namespace of the objects that name none.
         name: Identifies the render in errors.
+        cache_key: Identifies the content, which is hashed if this is "".
         values: The renderer's input, such as Helm values. Its secrets are masked in `text`.
         related: Other objects of the same target. Their secrets are masked in `text`.
         releases: The tools that deploy the objects. They decide, for example, whether a removed
@@ -50,6 +51,7 @@ class Manifests:
     second_render: str | None = field(default=None, repr=False)
     namespace: str = ""
     name: str = ""
+    cache_key: str = ""
     values: Any = field(default=None, repr=False)
     related: str = field(default="", repr=False)
     releases: tuple[ReleaseObjects, ...] = ()
@@ -65,6 +67,11 @@ class Manifests:
     def has_random_values(self) -> bool:
         """Whether the input was rendered twice, with different results."""
         return self.second_render is not None and self.second_render != self.text
+
+    @property
+    def key_content(self) -> dict[str, Any]:
+        identified = ("text", "second_render", "values", "related") if self.cache_key else ()
+        return get_fields(self) | dict.fromkeys(("parsed", *identified))
 
     def without(self, keys: Collection[ObjectKey]) -> Manifests:
         """Leave objects out of the diff, but keep them for masking and for policy rules."""

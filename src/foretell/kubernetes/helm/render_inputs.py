@@ -94,8 +94,9 @@ class HelmInputs(Frozen):
 
     @property
     def key_content(self) -> dict[str, Any]:
-        """All fields, but only the chart's content, so that the base and the head share a run."""
-        return get_fields(self) | {"chart": self.chart.files}
+        """All fields, but none of the paths, so that the base and the head share a run."""
+        paths = dict.fromkeys(("repeated_keys", "pointers"))
+        return get_fields(self) | paths | {"chart": self.chart.files}
 
     def reads_chart_version(self) -> bool:
         """Return whether the chart, or a value for `tpl`, may read `.Chart.Version`."""

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
-from foretell.frozen import Frozen, replace
+from foretell.frozen import DERIVED, Frozen, replace
 from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -86,7 +86,7 @@ class KustomizeBuild:
     annotation_options: list[str] = field(default_factory=list)
     copies_fields: bool = False
     has_own_schema: bool = False
-    patched_kinds: list[str] = field(default_factory=list, compare=False)
+    patched_kinds: list[str] = field(default_factory=list, metadata=DERIVED)
     deployer_patches: DeployerPatches | None = None
 
     @property

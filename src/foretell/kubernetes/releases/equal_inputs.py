@@ -21,6 +21,7 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.deployers.source_comments import split_crds_directory
 from foretell.kubernetes.diff.randomness.stable_text import digest_stable_text
 from foretell.kubernetes.helm.cache import store_archive
+from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.values import merge_values
@@ -78,10 +79,11 @@ async def identify_output(
     )
     stable = _digest_stable_output(output.text, output.second_render)
     inputs_digest = digest("inputs", merged_digest, parts.code_digest, inputs.settings, stable)
-    first = await tools.run_cache.get_or_create(
-        context.services.plan_id, inputs_digest, partial(_keep, output)
-    )
-    return IdentifiedOutput(first, merged_digest, inputs_digest)
+    plan_id = context.services.plan_id
+    first = await tools.run_cache.get_or_create(plan_id, inputs_digest, partial(_keep, inputs))
+    template = context.services.shared.helm.template
+    first_output = tools.cache.find(template, tools, await get_helm(tools), first)  # unless evicted
+    return IdentifiedOutput(first_output or output, merged_digest, inputs_digest)
 
 
 def _identify_fixed_output(inputs: HelmInputs, output: HelmOutput) -> IdentifiedOutput:

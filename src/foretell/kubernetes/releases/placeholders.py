@@ -100,9 +100,7 @@ class PlaceholderSearch:
             try:
                 output = await self._context.run_helm(self._make_inputs(self._placeholders))
             except ChartError as error:
-                if (
-                    self._context.access.base is None
-                ):  # there is no base revision to compare problems with
+                if self._context.access.base is None:  # no base revision to compare problems with
                     raise
 
                 # If the last placeholders haven't changed the error, they aren't its cause. But a

@@ -161,10 +161,7 @@ class SourceFetcher(Frozen):
         allowed = self._authorize_chart(reference)
         chart = allowed.reference
         key = [repr(chart), chart.url.user, chart.url.password]  # `repr` omits the credentials
-        key += [
-            repr(allowed.is_listed),
-            repr(self.access.base),
-        ]  # they decide on this machine's ones
+        key += map(repr, (allowed.is_listed, self.access.base))  # they select this machine's ones
         name = f"{noun} from {chart.url.server}"
         pulled = await self._fetch_once(name, key, partial(self._pull, allowed))
         self.services.fetched.add(pulled.version)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
-from foretell.frozen import Frozen, NoRepr
+from foretell.frozen import DERIVED, Frozen, NoRepr
 from foretell.kubernetes.deployers.chart_versions import ChartVersion
 from foretell.kubernetes.objects.identity import Identity, KubeObject, format_title
 from foretell.kubernetes.objects.manifests import RawRender, parse_renders
@@ -41,7 +41,9 @@ class YamlDocument:
     text: str = field(repr=False)
     file: str = ""
     is_in_crds: bool = False
-    value: Mapping[str, Any] | None = field(default=None, repr=False, compare=False)
+    value: Mapping[str, Any] | None = field(
+        default=None, repr=False, compare=False, metadata=DERIVED
+    )
     cluster: str = ""
     skips_post_renderers: bool = False
 
@@ -105,7 +107,7 @@ class RenderedObject:
     namespace: str
     name: str
     text: str = field(repr=False)
-    value: KubeObject = field(repr=False, compare=False)
+    value: KubeObject = field(repr=False, compare=False, metadata=DERIVED)
     file: str = ""
     is_hook: bool = False
     is_in_crds: bool = False
@@ -114,7 +116,7 @@ class RenderedObject:
     name_affixes: tuple[str, ...] = ()
     placeholders: tuple[Placeholder, ...] = ()
     has_implicit_namespace: bool = field(default=False, compare=False)
-    stub: CrdStub | None = field(default=None, repr=False, compare=False)
+    stub: CrdStub | None = field(default=None, repr=False, compare=False, metadata=DERIVED)
 
     @property
     def key(self) -> tuple[str, ...]:

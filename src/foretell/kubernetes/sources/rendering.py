@@ -4,8 +4,9 @@ A plan has one `RenderContext` for each of the two revisions that it compares. R
 context to fetch files, to run Helm, and to render nested sources. For example, the renderer of a
 kustomization with `helmCharts` calls `context.render` for each chart.
 
-A result depends only on the source, the checkout and the values in `settings.py`.
-If ten clusters deploy a chart with equal settings, a plan renders it once for each revision.
+A result depends only on the source, the checkout and the values in `settings.py`, because a plan
+keeps its tools and fetches each remote once. So if ten clusters deploy a chart with equal settings,
+a plan renders it once for each revision.
 """
 
 import tempfile

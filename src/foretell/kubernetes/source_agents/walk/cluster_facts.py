@@ -4,7 +4,7 @@ Any directory or chart can deploy a CRD that another chart tests for in `.Capabi
 Argo CD cluster Secret that an ApplicationSet generates from. And only both revisions together
 show which Flux variables and Helm values are known in just one of them.
 
-The walk applies these facts to its render sides, and starts over if the renders change them.
+The walk applies these facts to both sides, and starts over if the renders change them.
 """
 
 import re
