@@ -8,10 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from foretell.cli.demo.repository import HEAD_TAG
-from foretell.cli.demo.server import (
-    create_example,
-    prepare_demo_settings,
-)
+from foretell.cli.demo.server import create_example, prepare_demo_settings
 from foretell.cli.shared.signals import make_stop_event
 from foretell.errors import ForetellError
 from foretell.model.plan import make_page_path

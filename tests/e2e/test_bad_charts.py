@@ -10,12 +10,7 @@ from typing import Any
 import pytest
 
 from foretell.system.toolchain import HELM
-from tests.e2e.bad_charts import (
-    CANARY,
-    CANARY_VARIABLE,
-    make_inventory,
-    write_charts,
-)
+from tests.e2e.bad_charts import CANARY, CANARY_VARIABLE, make_inventory, write_charts
 from tests.support.server.database import dump_database
 from tests.support.server.installation import (
     PLAN,

@@ -26,11 +26,7 @@ from foretell.approvals.order import ApplyOrder
 from foretell.approvals.origins import OriginReader
 from foretell.approvals.reader import MergeReader
 from foretell.approvals.records import FailedApply, RecordSigner
-from foretell.approvals.schedule import (
-    Graph,
-    StackProgress,
-    format_stack_name,
-)
+from foretell.approvals.schedule import Graph, StackProgress, format_stack_name
 from foretell.approvals.skips import list_skipped
 from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTarget
 from foretell.approvals.standing import Standing

@@ -15,11 +15,7 @@ from msgspec import field
 from foretell.approvals.conversation import Conversation
 from foretell.approvals.discussion import Discussion, select_unfinished
 from foretell.approvals.order import ApplyOrder, OrderedStack
-from foretell.approvals.origins import (
-    OriginReader,
-    Subject,
-    explain_restriction,
-)
+from foretell.approvals.origins import OriginReader, Subject, explain_restriction
 from foretell.approvals.planned_stacks import PlannedStack, find_stacks
 from foretell.approvals.promotion import BranchProgress, Failure, PullProgress, Rollout
 from foretell.approvals.protection import StackIdentity

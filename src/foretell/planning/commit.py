@@ -31,16 +31,10 @@ from foretell.planning.coverage import (
 )
 from foretell.planning.fallback.draft import DraftReport
 from foretell.planning.fallback.renderer import render_remaining_files
-from foretell.planning.guessed_targets import (
-    remove_unproven_targets,
-    remove_unused_defaults,
-)
+from foretell.planning.guessed_targets import remove_unproven_targets, remove_unused_defaults
 from foretell.planning.missing_sources import flag_missing_sources
 from foretell.planning.named_part import attribute_to_others, find_named_part
-from foretell.planning.options import (
-    LocalPlanOptions,
-    PlanObserver,
-)
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.planning.other_policies import note_other_policies
 from foretell.planning.planner import Planner
 from foretell.planning.reports import flag_unseen_files, list_targets

@@ -9,11 +9,7 @@ from foretell.inventory.load import load_inventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.inputs.context import Checkout
 from foretell.system.git import Checkouts
-from foretell.system.git.changes import (
-    find_default_branch,
-    find_merge_base,
-    is_uncommitted,
-)
+from foretell.system.git.changes import find_default_branch, find_merge_base, is_uncommitted
 from foretell.system.tree import WORKTREE
 
 

@@ -7,10 +7,7 @@ from foretell.model.plan import TargetId
 from foretell.model.results.round_facts import SourceUse
 from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.plan_report import PlanReport
-from foretell.model.status.rollup import (
-    TargetRollup,
-    arrange_targets,
-)
+from foretell.model.status.rollup import TargetRollup, arrange_targets
 from foretell.model.status.summary import summarize
 from foretell.reasons import Reason
 

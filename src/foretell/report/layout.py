@@ -50,10 +50,7 @@ from foretell.report.sections.commit_diffs import (
     title_diffs,
 )
 from foretell.report.sections.deletions import is_deleted_or_kept
-from foretell.report.sections.effects import (
-    is_state_only,
-    list_state_lines,
-)
+from foretell.report.sections.effects import is_state_only, list_state_lines
 from foretell.report.sections.files import list_commit_notices
 from foretell.report.sections.findings import FindingLine, list_finding_lines, sort_lines
 from foretell.report.sections.footer import write_footer

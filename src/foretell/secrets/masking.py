@@ -27,12 +27,7 @@ from foretell.secrets.collector import Collector, SecretCollection
 from foretell.secrets.common_values import MIN_SECRET_LENGTH
 from foretell.secrets.credentials import find_credentials
 from foretell.secrets.documents import YAML_COMMENT
-from foretell.secrets.names import (
-    DEFAULT_NAMES,
-    SecretNames,
-    has_secret_word,
-    is_non_secret_key,
-)
+from foretell.secrets.names import DEFAULT_NAMES, SecretNames, has_secret_word, is_non_secret_key
 from foretell.secrets.privileges import find_privileges
 from foretell.secrets.readable import (
     is_api_field_key,

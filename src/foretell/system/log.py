@@ -13,9 +13,7 @@ from structlog.typing import EventDict, ExcInfo, Processor
 from foretell.secrets.masking import Secrets
 from foretell.system import tool_log
 from foretell.system.settings import Settings
-from foretell.system.target_secrets import (
-    list_target_secrets,
-)
+from foretell.system.target_secrets import list_target_secrets
 from foretell.text.invisible import escape_invisible
 from foretell.text.nested import map_strings
 

@@ -7,13 +7,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
-from foretell.testing.agents import (
-    AgentCase,
-    AgentContract,
-    agent_tools,
-    make_context,
-    make_side,
-)
+from foretell.testing.agents import AgentCase, AgentContract, agent_tools, make_context, make_side
 from tests.support.services.argocd import (
     ADMIN,
     Chart,

@@ -16,11 +16,7 @@ from foretell.model.status.plan_report import PlanReport
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import format_comment
 from foretell.system.net.http_server import serve_app
-from tests.support.policy.harness import (
-    PolicyApi,
-    PolicyHarness,
-    make_policy,
-)
+from tests.support.policy.harness import PolicyApi, PolicyHarness, make_policy
 
 pytestmark = pytest.mark.slow
 

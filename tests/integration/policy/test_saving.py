@@ -6,12 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.model.inputs.inventory import PolicyRule
-from tests.support.policy.harness import (
-    WORKSPACE,
-    PolicyApi,
-    PolicyHarness,
-    make_policy,
-)
+from tests.support.policy.harness import WORKSPACE, PolicyApi, PolicyHarness, make_policy
 from tests.support.tools.downloads import make_opa
 
 VALID_RULE = 'package main\ndeny contains "no" if input.manifest.has_changes'

@@ -10,10 +10,7 @@ from foretell.errors import AgentRejected
 from foretell.terraform.cli import TerraformCli, find_terraform
 from foretell.terraform.stack_search import read_stack
 from foretell.terraform.versions import choice
-from foretell.terraform.versions.choice import (
-    choose_cli,
-    describe_override,
-)
+from foretell.terraform.versions.choice import choose_cli, describe_override
 from foretell.terraform.versions.installed import SelectableExecutables
 from foretell.terraform.versions.needs import VersionNeeds, read_needs
 from foretell.terraform.versions.pins import VersionPin

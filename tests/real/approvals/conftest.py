@@ -8,11 +8,7 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from tests.support.forges.ci_jobs import (
-    GITHUB_TOKEN,
-    make_github,
-    make_github_variables,
-)
+from tests.support.forges.ci_jobs import GITHUB_TOKEN, make_github, make_github_variables
 from tests.support.forges.gitea_server import GiteaJob
 from tests.support.services.github import serve_github
 from tests.support.terraform.shop import KEY, GithubShop, Shop, serve

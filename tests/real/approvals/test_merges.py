@@ -15,10 +15,7 @@ import pytest
 from foretell.system.net.http_server import serve_app
 from tests.real.approvals.shortcuts import deploy_by_hand, rewind_afterwards
 from tests.support.discovery import GUESSES_WITH_ROLE
-from tests.support.forges.ci_jobs import (
-    GITHUB_TOKEN,
-    make_gitlab_variables,
-)
+from tests.support.forges.ci_jobs import GITHUB_TOKEN, make_gitlab_variables
 from tests.support.server.installation import FORETELL
 from tests.support.services.github import Fault
 from tests.support.services.gitlab import FakeGitlab

@@ -10,13 +10,7 @@ from foretell.operator.decisions.names import CLUSTER
 from foretell.operator.scope import find_condition, make_owner_reference
 from foretell.text.nested import find_maps
 from tests.support.operator.admission_cases import WEBHOOK_CASES, plan
-from tests.support.operator.cluster import (
-    SYSTEM,
-    Namespace,
-    read_commands,
-    wait_for,
-    write_plan,
-)
+from tests.support.operator.cluster import SYSTEM, Namespace, read_commands, wait_for, write_plan
 from tests.support.operator.scenario import LABELS, SPEC, format_result
 
 

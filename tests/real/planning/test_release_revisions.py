@@ -4,11 +4,7 @@ import json
 
 import pytest
 
-from tests.support.everyday.lists import (
-    list_changes,
-    write_inventory,
-    write_manifest,
-)
+from tests.support.everyday.lists import list_changes, write_inventory, write_manifest
 from tests.support.everyday.plans import Shop
 from tests.support.kubernetes.gitops import manifest
 

@@ -32,13 +32,7 @@ from foretell.terraform.plan.verdict import classify_plan
 from foretell.text.diff.unified import diff_texts
 from tests.support.operator import admission_cases
 from tests.support.server.browser import browser, fits_screen, fleet, page
-from tests.support.server.fleet import (
-    CLUSTERS,
-    PULL_REQUEST,
-    Fleet,
-    get_page_path,
-    make_results,
-)
+from tests.support.server.fleet import CLUSTERS, PULL_REQUEST, Fleet, get_page_path, make_results
 from tests.support.terraform import plan_samples
 
 __all__ = ["browser", "fleet", "page"]  # fixtures

@@ -21,13 +21,7 @@ from foretell.terraform.cli_agent.agent import TerraformAgent
 from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
-from foretell.testing.agents import (
-    AgentCase,
-    AgentContract,
-    agent_tools,
-    make_context,
-    make_side,
-)
+from foretell.testing.agents import AgentCase, AgentContract, agent_tools, make_context, make_side
 from tests.support.cache_damage import damage_files
 from tests.support.terraform.harness import (
     BACKEND,

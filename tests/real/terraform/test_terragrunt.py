@@ -14,12 +14,7 @@ import pytest
 from foretell.reasons import Reason
 from tests.support.terraform.stack_plans import join_details
 from tests.support.terraform.stack_repository import PASSWORD, StackRepository
-from tests.support.terraform.terragrunt_repository import (
-    DNS,
-    INCLUDE,
-    NETWORK,
-    list_units,
-)
+from tests.support.terraform.terragrunt_repository import DNS, INCLUDE, NETWORK, list_units
 from tests.support.terraform.units import RESOURCE, Units
 
 _S3 = """\

@@ -7,10 +7,7 @@ import pytest_asyncio
 from playwright.async_api import Browser, Page, async_playwright, expect
 
 from tests.support.server.api_harness import serve_locally
-from tests.support.server.fleet import (
-    Fleet,
-    open_fleet,
-)
+from tests.support.server.fleet import Fleet, open_fleet
 
 TIMEOUT_MS = 60_000
 expect.set_options(timeout=TIMEOUT_MS)

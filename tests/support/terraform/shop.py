@@ -10,9 +10,7 @@ import pytest
 from anyio.from_thread import start_blocking_portal
 
 from foretell.cli.app import run
-from tests.support.forges.ci_jobs import (
-    write_event,
-)
+from tests.support.forges.ci_jobs import write_event
 from tests.support.services.github import FakeGithub
 from tests.support.services.github.models import Commit
 from tests.support.terraform.stack_repository import StackRepository

@@ -13,18 +13,9 @@ from foretell.approvals.comments import (
     format_progress_comment,
     group_plans,
 )
-from foretell.approvals.decisions import (
-    Approvals,
-    Votes,
-    read_approvals,
-    select_people,
-)
+from foretell.approvals.decisions import Approvals, Votes, read_approvals, select_people
 from foretell.approvals.discussion import Discussion, select_unfinished
-from foretell.approvals.plan_record import (
-    attach_plan_record,
-    continue_record,
-    find_same_plans,
-)
+from foretell.approvals.plan_record import attach_plan_record, continue_record, find_same_plans
 from foretell.approvals.planned_stacks import find_stacks
 from foretell.approvals.records import (
     ApplyRecord,
@@ -54,9 +45,7 @@ from foretell.model.pull_request_history import (
 )
 from foretell.model.status.commit_report import CommitReport
 from foretell.report.markdown.commit import CommitComment
-from foretell.terraform.plan.fingerprint import (
-    PlanDigests,
-)
+from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.parts import CurrentPlan
 from foretell.terraform.plan.remainder import ChangePattern
 from tests.support.report.golden_plans import ARGO, Scenario, make_invocation, make_target

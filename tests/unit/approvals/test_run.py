@@ -23,12 +23,7 @@ from foretell.approvals.protection import StackIdentity
 from foretell.approvals.records import NO_CHANGES, ApplyRecord, PlanRecord, RecordSigner
 from foretell.approvals.resume import identify_job
 from foretell.approvals.run import ApplyRun
-from foretell.approvals.schedule import (
-    ShownPlan,
-    StackProgress,
-    StackState,
-    sort_stacks,
-)
+from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, sort_stacks
 from foretell.approvals.stacks import ComparedStacks
 from foretell.approvals.withdrawal import Withdrawal
 from foretell.errors import Forbidden, InvalidRequest

@@ -7,9 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.kubernetes.ci_scripts.command_parser import (
-    parse_helm_commands,
-)
+from foretell.kubernetes.ci_scripts.command_parser import parse_helm_commands
 
 OPTIONS = "-f a.yaml --set key=1"
 ARGUMENTS = f"upgrade web chart {OPTIONS}"

@@ -7,13 +7,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.results.evidence import Evidence
 from foretell.model.results.result import Done, KindChanges
-from foretell.model.verdict import (
-    Denial,
-    Rule,
-    Verdict,
-    evaluate_findings,
-    make_skipped_verdict,
-)
+from foretell.model.verdict import Denial, Rule, Verdict, evaluate_findings, make_skipped_verdict
 from foretell.prose import ObjectKey, Text, compose
 from foretell.reasons import Reason
 from foretell.server.store.codec import decode, dump

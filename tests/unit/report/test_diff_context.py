@@ -6,14 +6,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
-from foretell.model.plan import (
-    AgentId,
-    EnvironmentId,
-    InvocationId,
-    ResourceId,
-    ResultId,
-    TargetId,
-)
+from foretell.model.plan import AgentId, EnvironmentId, InvocationId, ResourceId, ResultId, TargetId
 from foretell.model.results.change import ResourceChange
 from foretell.model.results.result import Kind
 from foretell.model.status.plan_report import PlanReport

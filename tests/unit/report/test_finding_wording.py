@@ -30,14 +30,7 @@ from foretell.terraform.plan.result import make_plan_result
 from tests.support.golden import GOLDEN, assert_golden
 from tests.support.kubernetes.findings import compare_application, make, service, workload
 from tests.support.kubernetes.policies import constraint
-from tests.support.kubernetes.references import (
-    CONFIG,
-    FLUX,
-    SECRET,
-    binding,
-    ingress,
-    reader,
-)
+from tests.support.kubernetes.references import CONFIG, FLUX, SECRET, binding, ingress, reader
 from tests.support.terraform.plan_samples import change, plan
 
 SNAPSHOTS = GOLDEN / "wording" / "checks"

@@ -41,12 +41,7 @@ from foretell.report.sections.standing_notes import list_standing_notes
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange, LocatedValue, find_field_changes
 from tests.support.documents import read_report
-from tests.support.report.golden_plans import (
-    Scenario,
-    make_invocation,
-    make_result,
-    make_target,
-)
+from tests.support.report.golden_plans import Scenario, make_invocation, make_result, make_target
 
 FAILS = Finding(
     Severity.FAILS,

@@ -5,11 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.secrets.inputs import (
-    find_input_secrets,
-    find_shown_values,
-    find_transformed_secrets,
-)
+from foretell.secrets.inputs import find_input_secrets, find_shown_values, find_transformed_secrets
 from foretell.secrets.names import DEFAULT_NAMES
 
 PLAIN_PASSWORD = "plum harbor"

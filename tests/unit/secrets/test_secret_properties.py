@@ -19,13 +19,7 @@ from foretell.secrets.randomness import resembles_name
 from foretell.secrets.readable import may_be_object_name
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
-from tests.support.kubernetes.manifests import (
-    config_map,
-    deployment,
-    fuzz_settings,
-    secret,
-    stream,
-)
+from tests.support.kubernetes.manifests import config_map, deployment, fuzz_settings, secret, stream
 from tests.support.terraform.plan_samples import (
     REAL_PLANS,
     change,

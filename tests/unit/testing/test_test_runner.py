@@ -14,13 +14,7 @@ from foretell.model.inputs.context import Side
 from foretell.model.plan import JsonObject
 from foretell.model.results.change import Action
 from foretell.model.results.result import Done, KindResult, Outcome, Pending
-from foretell.testing.agents import (
-    AgentCase,
-    AgentContract,
-    agent_tools,
-    make_context,
-    make_side,
-)
+from foretell.testing.agents import AgentCase, AgentContract, agent_tools, make_context, make_side
 from foretell.testing.test_runner import TestRunner
 from tests.support.apply_diff import apply_diff
 

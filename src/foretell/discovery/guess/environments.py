@@ -14,11 +14,7 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass
 
 from foretell.discovery.guess.values_files import EnvironmentFiles, find_values_files
-from foretell.discovery.path_targets import (
-    build_path_targets,
-    keeps_only_data_files,
-    make_target,
-)
+from foretell.discovery.path_targets import build_path_targets, keeps_only_data_files, make_target
 from foretell.discovery.scan.aliases import RepositoryAliases
 from foretell.discovery.scan.graph import SourceGraph
 from foretell.discovery.scan.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names

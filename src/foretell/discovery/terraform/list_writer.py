@@ -25,9 +25,7 @@ from foretell.discovery.names import (
     read_stack_names,
     read_unit_names,
 )
-from foretell.discovery.terraform.listed import (
-    StackOptions,
-)
+from foretell.discovery.terraform.listed import StackOptions
 from foretell.discovery.terraform.variants import FoundStack
 from foretell.text.nested import map_strings
 from foretell.text.yaml.compact import format_flow

@@ -18,13 +18,7 @@ from foretell.model.inputs.inventory import Environment, Policy
 from foretell.model.inputs.target import SelectorMatcher
 from foretell.model.plan import EnvironmentId, JsonObject
 from foretell.model.results.evidence import TARGET_ENVIRONMENT
-from foretell.model.verdict import (
-    Rule,
-    Verdict,
-    find_rules,
-    make_skipped_verdict,
-    merge_verdicts,
-)
+from foretell.model.verdict import Rule, Verdict, find_rules, make_skipped_verdict, merge_verdicts
 from foretell.system.ids import derive_id
 
 _READS_ALL_OBJECTS = re.compile(r"\b(?:current|proposed)\b")

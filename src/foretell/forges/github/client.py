@@ -12,12 +12,7 @@ from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from typing import Any
 
-from foretell.errors import (
-    ForetellError,
-    NotFound,
-    RateLimited,
-    Unavailable,
-)
+from foretell.errors import ForetellError, NotFound, RateLimited, Unavailable
 from foretell.forges.errors import (
     CredentialsRecentlyRejected,
     CredentialsRejected,

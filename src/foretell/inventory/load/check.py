@@ -12,18 +12,10 @@ from foretell.errors import InvalidRequest, Problem
 from foretell.frozen import Frozen
 from foretell.inventory.load.parsed import ParsedInventory, get_slug
 from foretell.inventory.policy_targets import matches_any_target
-from foretell.inventory.selectors import (
-    KEYS_BY_VARIABLE,
-    make_matcher,
-)
+from foretell.inventory.selectors import KEYS_BY_VARIABLE, make_matcher
 from foretell.inventory.template import find_undefined_template_keys
 from foretell.model.inputs.inventory import AgentSpec, Inventory
-from foretell.model.inputs.target import (
-    PART_OF,
-    Target,
-    select_agents,
-    select_targets,
-)
+from foretell.model.inputs.target import PART_OF, Target, select_agents, select_targets
 from foretell.model.plan import PlanRequest
 
 _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))

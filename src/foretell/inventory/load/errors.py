@@ -10,10 +10,7 @@ from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.load.parsed import Located, ParsedInventory, get_slug
 from foretell.inventory.load.rule_files import RuleFiles, read_conftest_directory, read_rule_file
 from foretell.inventory.load.schema import DeploymentModel, OpaRuleModel, PolicyModel
-from foretell.inventory.selectors import (
-    VARIABLES,
-    check_selector,
-)
+from foretell.inventory.selectors import VARIABLES, check_selector
 from foretell.inventory.template import find_template_problems
 
 

@@ -21,10 +21,7 @@ from foretell.inventory.load.source_file import KeyPath, SourceFile
 from foretell.model.finding import Severity
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.inputs.destroy import DestroyEntry
-from foretell.model.inputs.inventory import (
-    COMPARE_ALL,
-    CompareSettings,
-)
+from foretell.model.inputs.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.plan import JsonObject
 
 _MAX_SLUG_LENGTH = 63

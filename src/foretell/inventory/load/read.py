@@ -30,10 +30,7 @@ from foretell.inventory.load.errors import find_problems
 from foretell.inventory.load.files import YAML_EXTENSIONS, find_inventory_files, read_any_file
 from foretell.inventory.load.parsed import ParsedInventory
 from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles
-from foretell.inventory.load.schema import (
-    DiscoveryModel,
-    InventoryModel,
-)
+from foretell.inventory.load.schema import DiscoveryModel, InventoryModel
 from foretell.inventory.load.schema_errors import validate_files
 from foretell.inventory.load.source_file import SourceFile, parse_source_file
 from foretell.model.inputs.approvers import ApproverRule

@@ -29,12 +29,7 @@ from foretell.frozen import replace
 from foretell.inventory.secrets import MaskedSecret, ResolvedValue
 from foretell.inventory.validation import FieldError
 from foretell.kubernetes.agent.compare import compare_target
-from foretell.kubernetes.agent.manifests import (
-    MANIFEST,
-    UNKNOWN_BASE_HINT,
-    DiffConfig,
-    Manifests,
-)
+from foretell.kubernetes.agent.manifests import MANIFEST, UNKNOWN_BASE_HINT, DiffConfig, Manifests
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.model.diagnostic import Diagnostic, describe_new_errors
 from foretell.model.inputs.context import ComparisonMode, Side, Version

@@ -9,10 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.deployers.changes import DeployerChange
-from foretell.kubernetes.deployers.chart_versions import (
-    ChartVersion,
-    ValuesFingerprint,
-)
+from foretell.kubernetes.deployers.chart_versions import ChartVersion, ValuesFingerprint
 from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.objects.identity import format_title
 from foretell.model.diagnostic import Diagnostic

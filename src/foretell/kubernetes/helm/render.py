@@ -27,12 +27,7 @@ from foretell.kubernetes.deployers.source_comments import (
     split_crds_directory,
 )
 from foretell.kubernetes.diff.randomness.release_revisions import EARLY_REVISION, LATE_REVISION
-from foretell.kubernetes.helm.client import (
-    MAKE_RELATIVE,
-    HelmBinary,
-    HelmClient,
-    format_helm_error,
-)
+from foretell.kubernetes.helm.client import MAKE_RELATIVE, HelmBinary, HelmClient, format_helm_error
 from foretell.kubernetes.helm.failures import TemplateFailure, read_failure
 from foretell.kubernetes.helm.files.helmignore import HELMIGNORE, list_chart_files
 from foretell.kubernetes.helm.integers import format_set_options, mask_integers

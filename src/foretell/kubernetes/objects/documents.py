@@ -16,12 +16,7 @@ from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.objects.secret_values import list_repeated_entries
 from foretell.text.decoding import decode_file
 from foretell.text.nested import FieldPath, describe_type, get_at, get_map, replace_at
-from foretell.text.yaml import (
-    LoadedDocument,
-    ParsedDocument,
-    check_key_case,
-    load_plain_documents,
-)
+from foretell.text.yaml import LoadedDocument, ParsedDocument, check_key_case, load_plain_documents
 
 ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
 """One YAML stream, or several as (text, name), such as the files of a directory."""

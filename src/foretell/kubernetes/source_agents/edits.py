@@ -16,12 +16,7 @@ from pathlib import Path
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.chart_versions import ChartVersion
 from foretell.kubernetes.diff.randomness.stable_text import digest_stable_text
-from foretell.kubernetes.helm.edits import (
-    ChartFile,
-    FileRole,
-    classify_chart_files,
-    select_edited,
-)
+from foretell.kubernetes.helm.edits import ChartFile, FileRole, classify_chart_files, select_edited
 from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import FileEffects, Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import RenderedObject

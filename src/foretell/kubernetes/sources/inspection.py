@@ -16,11 +16,7 @@ from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.allowed_sources import is_unlisted
 from foretell.kubernetes.sources.files.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.files.includes import find_includes
-from foretell.kubernetes.sources.remotes import (
-    Remote,
-    is_named_after_repository,
-    may_be_mirror,
-)
+from foretell.kubernetes.sources.remotes import Remote, is_named_after_repository, may_be_mirror
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import Directory, GitPath, Release, SourceSpec
 from foretell.system.reads import Reads

@@ -5,17 +5,8 @@ from enum import Enum, auto
 from typing import Any, NamedTuple
 
 from foretell.frozen import asdict, replace
-from foretell.model.inputs.inventory import (
-    NO_GUESSES,
-    AgentSpec,
-    Guesses,
-)
-from foretell.model.plan import (
-    AgentId,
-    JsonObject,
-    PlanRequest,
-    ResourceId,
-)
+from foretell.model.inputs.inventory import NO_GUESSES, AgentSpec, Guesses
+from foretell.model.plan import AgentId, JsonObject, PlanRequest, ResourceId
 
 
 @dataclass(frozen=True, slots=True)

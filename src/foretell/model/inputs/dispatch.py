@@ -30,17 +30,9 @@ from foretell.model.inputs.context import (
     Version,
 )
 from foretell.model.inputs.hints import NO_HINTS, RoundHints
-from foretell.model.inputs.inventory import (
-    COMPARE_ALL,
-    CompareSettings,
-)
+from foretell.model.inputs.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.names import TargetNames
-from foretell.model.plan import (
-    CommitRef,
-    InvocationId,
-    PlanId,
-    WorkspaceId,
-)
+from foretell.model.plan import CommitRef, InvocationId, PlanId, WorkspaceId
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,12 +31,7 @@ from foretell.model.names import TargetNames
 from foretell.model.plan import AgentId, EnvironmentId, InvocationId, ResourceId, TargetId
 from foretell.model.results.change import ResourceChange
 from foretell.model.results.round_facts import SourceUse
-from foretell.model.status.state import (
-    InvocationState,
-    ResultState,
-    TargetState,
-    remove_approvals,
-)
+from foretell.model.status.state import InvocationState, ResultState, TargetState, remove_approvals
 from foretell.model.verdict import Verdict, evaluate_findings
 from foretell.reasons import Consequence
 from foretell.text.ordering import make_name_sort_key

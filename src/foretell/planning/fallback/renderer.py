@@ -31,12 +31,7 @@ from foretell.model.plan import TargetId
 from foretell.model.results.round_facts import SourceUse
 from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.plan_report import PlanReport
-from foretell.model.status.rollup import (
-    ASSUMED,
-    TargetRollup,
-    is_blocked,
-    select_affected,
-)
+from foretell.model.status.rollup import ASSUMED, TargetRollup, is_blocked, select_affected
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.draft import (
     DraftReport,

@@ -16,14 +16,9 @@ from typing import NamedTuple
 from foretell.model.results.impact import is_destructive
 from foretell.model.status.rollup import TargetRollup
 from foretell.model.status.summary import TargetCategory
-from foretell.report.changes.change_groups import (
-    ChangeGroup,
-)
+from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.sentences import (
-    Predicate,
-    format_sentence,
-)
+from foretell.report.changes.sentences import Predicate, format_sentence
 from foretell.report.sections.cells import Cell, CellPart, Column, Style
 from foretell.report.sections.deletions import is_deleted_or_kept
 from foretell.report.sections.effects import is_state_only

@@ -18,10 +18,7 @@ from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
 from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
 from foretell.reasons import Reason
-from foretell.report.changes.destinations import (
-    Destinations,
-    is_guessed,
-)
+from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.name_patterns import make_error_pattern, merge_patterns
 from foretell.report.changes.sentences import name_or_count, wrap_names
 from foretell.report.changes.target_status import has_render_finding, is_standalone

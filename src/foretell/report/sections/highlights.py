@@ -6,11 +6,7 @@ from collections.abc import Sequence
 from foretell.model.results.change import Action
 from foretell.model.results.impact import rank_by_risk
 from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
-from foretell.report.changes.counts import (
-    count_charts,
-    count_images,
-    list_possible_images,
-)
+from foretell.report.changes.counts import count_charts, count_images, list_possible_images
 from foretell.report.sections.cells import CellPart, Style, limit_parts
 from foretell.text.wording import format_count
 

@@ -8,9 +8,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from foretell.errors import (
-    Problem,
-)
+from foretell.errors import Problem
 from foretell.inventory.changes import ItemChange
 from foretell.report.document.derive import Document, Id, Time
 from foretell.report.document.schema import DeploymentRefDocument

@@ -40,12 +40,7 @@ from foretell.inventory.load.schema import (
     ResourceModel,
 )
 from foretell.inventory.repository import OWNER_LABEL, REPO_LABEL, find_repositories
-from foretell.model.inputs.inventory import (
-    Inventory,
-    InventoryItem,
-    InventoryKind,
-    Policy,
-)
+from foretell.model.inputs.inventory import Inventory, InventoryItem, InventoryKind, Policy
 from foretell.model.verdict import list_rules
 from foretell.server.api.item_parsing import parse_inventory_body, parse_item_body
 from foretell.server.api.services import Services

@@ -13,9 +13,7 @@ The webhook's plans of open pull requests are then repeated. Such a plan is a *r
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
-from foretell.model.inputs.target import (
-    TargetIds,
-)
+from foretell.model.inputs.target import TargetIds
 from foretell.model.plan import DeploymentId, Plan, WorkspaceId, make_supersede_key
 from foretell.model.pull_request import InputsChanged
 from foretell.server.store.postgres import Tx

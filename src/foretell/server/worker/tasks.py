@@ -19,14 +19,7 @@ from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.limits import PlanLimits
-from foretell.model.plan import (
-    DeploymentId,
-    InvocationId,
-    Plan,
-    PlanId,
-    PlanRequest,
-    WorkspaceId,
-)
+from foretell.model.plan import DeploymentId, InvocationId, Plan, PlanId, PlanRequest, WorkspaceId
 from foretell.model.pull_request import PullRequestFilters
 from foretell.policy.validator import Validator
 from foretell.server.plans.repository_deployments import RepositoryDeployments

@@ -36,10 +36,7 @@ from foretell.errors import ForetellError, InvalidRequest, Unavailable
 from foretell.system.cache_keys import Service
 from foretell.system.isolation.limit_factor import advise_higher_limit
 from foretell.system.isolation.process import Limits, OutputTooLarge, ProcessError
-from foretell.system.isolation.sandbox_child import (
-    RESPONSE_TOO_LARGE,
-    handle_pickled_call,
-)
+from foretell.system.isolation.sandbox_child import RESPONSE_TOO_LARGE, handle_pickled_call
 from foretell.system.isolation.sandbox_pool import ChildDied, SandboxPool, make_memory_error
 
 FUNCTION_LIMITS: Final = Limits(

@@ -66,11 +66,7 @@ from foretell.terraform.cli_agent.side import (
 )
 from foretell.terraform.cli_agent.stacks import read_stacks
 from foretell.terraform.cli_agent.state_warnings import describe_unmanaged, diagnose_missing_state
-from foretell.terraform.cli_agent.target_stack import (
-    TargetStack,
-    compare_inputs,
-    read_target_stack,
-)
+from foretell.terraform.cli_agent.target_stack import TargetStack, compare_inputs, read_target_stack
 from foretell.terraform.cli_agent.uncertain_files import diagnose_uncertain_files
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.isolation import NOT_ISOLATED

@@ -48,11 +48,7 @@ from foretell.terraform.graph.interface import StackInputs, list_encryption_sett
 from foretell.terraform.graph.states import flatten_settings
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.plan.approval import StateBackend
-from foretell.terraform.plan.stack_result import (
-    BaseComparison,
-    StackRun,
-    VersionChange,
-)
+from foretell.terraform.plan.stack_result import BaseComparison, StackRun, VersionChange
 from foretell.terraform.prepared import may_prepare_backend
 from foretell.terraform.stack import Stack, digest_entry
 from foretell.terraform.stack_search import read_stack

@@ -41,9 +41,7 @@ from foretell.terraform.cli_agent.job_files import (
     require_same_origins,
 )
 from foretell.terraform.cli_agent.settings import TerraformSettings
-from foretell.terraform.cli_agent.side import (
-    PreparedSide,
-)
+from foretell.terraform.cli_agent.side import PreparedSide
 from foretell.terraform.isolation import can_isolate, confine_plan, list_git_directories
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.stack import Stack

@@ -35,9 +35,7 @@ from foretell.terraform.cli_agent.running_plans import RunningPlans
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.installation import read_installation
 from foretell.terraform.plan.approval import StackSetup, StateBackend
-from foretell.terraform.plan.stack_result import (
-    StackRun,
-)
+from foretell.terraform.plan.stack_result import StackRun
 from foretell.terraform.stack import Stack
 from foretell.terraform.stand_ins.watch import NOT_WATCHED, reject_opened_stand_ins
 from foretell.terraform.terragrunt.copy import EXCLUDED

@@ -24,14 +24,9 @@ from foretell.terraform.cli_agent.plan_slots import PlanSlots
 from foretell.terraform.cli_agent.planner import StackPlanner
 from foretell.terraform.cli_agent.providers import ProviderCache
 from foretell.terraform.cli_agent.running_plans import RunningPlans
-from foretell.terraform.cli_agent.side import (
-    PreparedSide,
-    check_out_stack,
-)
+from foretell.terraform.cli_agent.side import PreparedSide, check_out_stack
 from foretell.terraform.graph.outputs import PlannedOutputs
-from foretell.terraform.plan.stack_result import (
-    StackRun,
-)
+from foretell.terraform.plan.stack_result import StackRun
 from foretell.terraform.stack import Stack
 
 

@@ -21,26 +21,15 @@ from foretell.terraform.execution.directory import (
     use_copy,
 )
 from foretell.terraform.execution.masking import Masker
-from foretell.terraform.execution.operations import (
-    RunFailed,
-)
+from foretell.terraform.execution.operations import RunFailed
 from foretell.terraform.execution.result import ErrorKind
 from foretell.terraform.execution.review import Approval, ReviewedRun
 from foretell.terraform.fingerprints import load_fingerprint
-from foretell.terraform.installation import (
-    find_workspace,
-    get_data_dir,
-)
-from foretell.terraform.isolation import (
-    allow_writing,
-)
+from foretell.terraform.installation import find_workspace, get_data_dir
+from foretell.terraform.isolation import allow_writing
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.origin_search import read_standalone_origins
-from foretell.terraform.plan.approval import (
-    Scope,
-    list_approvals,
-    select_file_scope,
-)
+from foretell.terraform.plan.approval import Scope, list_approvals, select_file_scope
 from foretell.terraform.plan.fingerprint import (
     Fingerprint,
     compare_fingerprints,

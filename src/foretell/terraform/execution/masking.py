@@ -29,11 +29,7 @@ from foretell.terraform.hcl import find_literals
 from foretell.terraform.plan.messages import mask_message
 from foretell.terraform.plan.origins import SecretOrigins
 from foretell.terraform.plan.plan import ParsedPlan, list_resources
-from foretell.terraform.plan.redaction import (
-    DEFAULT_RULES,
-    MaskingRules,
-    collect_secrets,
-)
+from foretell.terraform.plan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.text.nested import get_map
 

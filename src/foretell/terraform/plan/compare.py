@@ -14,11 +14,7 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
-from foretell.secrets.sensitivity import (
-    merge_flags,
-    normalize_flags,
-    truncate_sensitive_path,
-)
+from foretell.secrets.sensitivity import merge_flags, normalize_flags, truncate_sensitive_path
 from foretell.terraform.plan.hash import (
     Path,
     find_changed_leaves,

@@ -15,10 +15,7 @@ from foretell.frozen import replace
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.prose import ObjectKey, Text, compose
 from foretell.secrets.masking import Secrets
-from foretell.terraform.plan.configuration import (
-    find_providers,
-    remove_instance_keys,
-)
+from foretell.terraform.plan.configuration import find_providers, remove_instance_keys
 from foretell.terraform.plan.labels import format_address
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules

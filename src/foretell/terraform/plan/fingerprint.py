@@ -21,11 +21,7 @@ import msgspec
 
 from foretell.frozen import Frozen, replace
 from foretell.model.digest import digest, digest_with_key
-from foretell.secrets.sensitivity import (
-    merge_flags,
-    normalize_flags,
-    truncate_sensitive_path,
-)
+from foretell.secrets.sensitivity import merge_flags, normalize_flags, truncate_sensitive_path
 from foretell.terraform.plan.approval import PIN, Scope, select_file_scope
 from foretell.terraform.plan.compare import VALUES_DIFFER, Difference, format_path
 from foretell.terraform.plan.hash import (

@@ -14,13 +14,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
-from foretell.terraform.plan.plan import (
-    ActionInvocation,
-    Change,
-    Deferred,
-    FailedCheck,
-    ParsedPlan,
-)
+from foretell.terraform.plan.plan import ActionInvocation, Change, Deferred, FailedCheck, ParsedPlan
 from foretell.text.decoding import decode_file, decode_for_search
 from foretell.text.exact_json import dumps, loads
 from foretell.text.nested import describe_type, get_map

@@ -41,11 +41,7 @@ from foretell.terraform.plan.redaction import (
 from foretell.terraform.plan.sides import format_sides, list_field_changes
 from foretell.terraform.plan.value_diff.attributes import list_attributes
 from foretell.terraform.plan.value_diff.hcl import ABSENT, escape_text
-from foretell.terraform.plan.verdict import (
-    PlanCategory,
-    PlanVerdict,
-    classify_plan,
-)
+from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict, classify_plan
 from foretell.text.diff.unified import diff_texts
 from foretell.text.exact_json import dumps
 from foretell.text.wording import join_names, pluralize

@@ -6,13 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.model.results.change import Action
-from tests.support.argocd.harness import (
-    ArgoCdHarness,
-    chart,
-    config_map,
-    deploy,
-    get_manifest,
-)
+from tests.support.argocd.harness import ArgoCdHarness, chart, config_map, deploy, get_manifest
 from tests.support.services.argocd import Directory, RenderInputs
 
 

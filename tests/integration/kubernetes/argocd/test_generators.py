@@ -15,11 +15,7 @@ from foretell.kubernetes.argocd.application_sets.clusters import (
 )
 from foretell.kubernetes.argocd.application_sets.generate import generate_applications
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.objects import (
-    RenderedObject,
-    RenderResult,
-    YamlDocument,
-)
+from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoCluster, DeploySpec
 from foretell.model.inputs.inventory import CLUSTER_LABEL

@@ -5,12 +5,7 @@ import pytest
 from foretell.frozen import replace
 from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
 from foretell.testing.agents import plan_until_done
-from tests.support.argocd.harness import (
-    ArgoCdHarness,
-    config_map,
-    deploy,
-    index_by_kind,
-)
+from tests.support.argocd.harness import ArgoCdHarness, config_map, deploy, index_by_kind
 from tests.support.services.argocd import Directory
 
 REVISION = IgnoreEntry(kind="Application", pointers=("/spec/source/targetRevision",))

@@ -13,14 +13,7 @@ from foretell.model.inputs.inventory import (
     InventoryItem,
     Resource,
 )
-from foretell.model.plan import (
-    AgentId,
-    DeploymentId,
-    EnvironmentId,
-    Plan,
-    ResourceId,
-    WorkspaceId,
-)
+from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, Plan, ResourceId, WorkspaceId
 from foretell.server.setup import Backend
 from foretell.server.store.inventory import Workspace
 from foretell.system.ids import new_id

@@ -15,11 +15,7 @@ from foretell.server.store.queue import Step
 from tests.support.forges.github_clients import SHA
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.api_harness import serve_locally
-from tests.support.server.stepped_server import (
-    REPOSITORY,
-    SteppedServer,
-    open_stepped_server,
-)
+from tests.support.server.stepped_server import REPOSITORY, SteppedServer, open_stepped_server
 from tests.support.services.github import Fault
 
 pytestmark = pytest.mark.slow

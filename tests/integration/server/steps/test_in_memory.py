@@ -10,13 +10,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.model.digest import digest
 from foretell.model.inputs.dispatch import DispatchContext
-from foretell.model.inputs.inventory import (
-    AgentSpec,
-    Environment,
-    Policy,
-    PolicyRule,
-    Resource,
-)
+from foretell.model.inputs.inventory import AgentSpec, Environment, Policy, PolicyRule, Resource
 from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,

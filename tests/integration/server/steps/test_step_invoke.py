@@ -15,13 +15,7 @@ from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.server.store.queue import Step
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, ScriptEntry, make_result
 from tests.support.engine.fakes import FakeAgents
-from tests.support.engine.harness import (
-    MINUTE,
-    SECOND,
-    EngineHarness,
-    make_resources,
-    with_agents,
-)
+from tests.support.engine.harness import MINUTE, SECOND, EngineHarness, make_resources, with_agents
 
 pytestmark = pytest.mark.slow
 

@@ -29,13 +29,7 @@ from foretell.terraform.cli_agent.agent import TerraformAgent
 from foretell.terraform.cli_agent.running_plans import DIRECTORY_VARIABLE
 from foretell.terraform.isolation import allow_writing, confine_plan
 from foretell.terraform.settings import TerraformRepositorySettings
-from foretell.testing.agents import (
-    AgentCase,
-    AgentContract,
-    agent_tools,
-    make_context,
-    make_side,
-)
+from foretell.testing.agents import AgentCase, AgentContract, agent_tools, make_context, make_side
 from tests.support.git import run_git
 from tests.support.processes import has_ended
 from tests.support.terraform.faults import KEY, SECRET, write_fake

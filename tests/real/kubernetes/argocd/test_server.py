@@ -6,11 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.argocd.repository import (
-    Repository,
-    application,
-    make_repository,
-)
+from tests.support.argocd.repository import Repository, application, make_repository
 from tests.support.argocd.server import ArgoCd
 from tests.support.processes import Processes
 from tests.support.tools.build import TOOLS

@@ -21,14 +21,7 @@ from tests.support.git import Files
 from tests.support.helm.remote import FakeRemote, pack_chart
 from tests.support.kubernetes.affected import count_runs, open_counting_planner
 from tests.support.kubernetes.findings import workload
-from tests.support.kubernetes.gitops import (
-    CANARY,
-    CHART,
-    URL,
-    Planner,
-    list_reasons,
-    manifest,
-)
+from tests.support.kubernetes.gitops import CANARY, CHART, URL, Planner, list_reasons, manifest
 
 SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }}-settings}"
 

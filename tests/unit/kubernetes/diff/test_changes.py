@@ -6,12 +6,7 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff import (
-    CompareOptions,
-    IgnoreRule,
-    compare,
-    make_kind_result,
-)
+from foretell.kubernetes.diff import CompareOptions, IgnoreRule, compare, make_kind_result
 from foretell.model.digest import Key
 from foretell.model.results.change import Action
 from foretell.model.results.result import Kind, KindResult

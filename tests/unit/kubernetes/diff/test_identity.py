@@ -9,11 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff import (
-    CompareOptions,
-    Comparison,
-    compare,
-)
+from foretell.kubernetes.diff import CompareOptions, Comparison, compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.results.change import Action
 from foretell.model.status.summary import count_changes

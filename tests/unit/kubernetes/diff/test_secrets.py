@@ -8,10 +8,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
-from foretell.kubernetes.diff import (
-    CompareOptions,
-    compare,
-)
+from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.model.results.change import Action
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames

@@ -21,11 +21,7 @@ from foretell.kubernetes.diff.deployment.effects import (
     Prediction,
     waits_for_deployer,
 )
-from foretell.kubernetes.objects.identity import (
-    Identity,
-    read_hook_phases,
-    summarize_titles,
-)
+from foretell.kubernetes.objects.identity import Identity, read_hook_phases, summarize_titles
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.results.change import DEPLOYER_KINDS, Impact
 from foretell.prose import ObjectKey, Text, compose, join_facts

@@ -17,12 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import (
-    AgentError,
-    AgentRejected,
-    AgentUnavailable,
-    VersionNotFound,
-)
+from foretell.errors import AgentError, AgentRejected, AgentUnavailable, VersionNotFound
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.helm.cache import CachedArchive, find_archive, store_archive

@@ -9,11 +9,7 @@ from collections.abc import Callable, Hashable, Iterable
 
 from foretell.frozen import replace
 from foretell.kubernetes.file_search import read_original
-from foretell.kubernetes.source_agents.pairs import (
-    Render,
-    SourcePair,
-    SourcePairs,
-)
+from foretell.kubernetes.source_agents.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.source_agents.walk.tree import Node, Tree
 from foretell.kubernetes.sources.pointers import select_pointers
 from foretell.kubernetes.sources.problems import RenderProblem

@@ -19,9 +19,7 @@ from foretell.kubernetes.source_agents.walk.policies import has_admission_polici
 from foretell.kubernetes.source_agents.walk.related import count_over_budget
 from foretell.kubernetes.source_agents.walk.state import WalkState
 from foretell.kubernetes.source_agents.walk.tree import Node, Tree, fingerprint_sources
-from foretell.kubernetes.source_agents.walk.unrendered_policies import (
-    find_unrendered_policies,
-)
+from foretell.kubernetes.source_agents.walk.unrendered_policies import find_unrendered_policies
 from foretell.kubernetes.source_agents.walk.values import (
     ValueFiles,
     list_values,

@@ -23,10 +23,7 @@ from functools import cached_property
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.application_sets.clusters import add_clusters
-from foretell.kubernetes.flux.references import (
-    FluxReference,
-    make_own_source,
-)
+from foretell.kubernetes.flux.references import FluxReference, make_own_source
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render, list_objects
 from foretell.kubernetes.source_agents.readers import DeployerReading, is_deployer, read_deployers

@@ -41,9 +41,7 @@ from foretell.server.api.openapi import (
     describe_problems,
     describe_success,
 )
-from foretell.server.api.requests import (
-    read_model,
-)
+from foretell.server.api.requests import read_model
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import Services, get_services, require_deployment
 from foretell.server.auth.dependencies import Access, Recorder, Viewer

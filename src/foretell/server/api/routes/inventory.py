@@ -34,12 +34,7 @@ from foretell.server.api.openapi import (
     describe_problems,
     describe_success,
 )
-from foretell.server.api.requests import (
-    decode_text,
-    read_body,
-    read_json_object,
-    read_media_type,
-)
+from foretell.server.api.requests import decode_text, read_body, read_json_object, read_media_type
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.restored_records import describe_restored
 from foretell.server.api.services import get_services

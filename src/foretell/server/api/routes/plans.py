@@ -19,14 +19,7 @@ import structlog
 from fastapi import APIRouter, Header, Path, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from foretell.errors import (
-    Conflict,
-    ForetellError,
-    InvalidRequest,
-    NotFound,
-    Problem,
-    Unavailable,
-)
+from foretell.errors import Conflict, ForetellError, InvalidRequest, NotFound, Problem, Unavailable
 from foretell.inventory.identity import parse_uuid
 from foretell.model.inputs.inventory import Deployment
 from foretell.model.plan import Plan, PlanId, PlanStatus, ResultId, make_page_path

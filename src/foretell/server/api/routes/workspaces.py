@@ -20,9 +20,7 @@ from foretell.server.api.openapi import (
     describe_problems,
     describe_success,
 )
-from foretell.server.api.requests import (
-    read_model,
-)
+from foretell.server.api.requests import read_model
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import AnyAdmin
