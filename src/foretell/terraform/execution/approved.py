@@ -13,7 +13,7 @@ Planning already runs the repository's code, so the order of the steps matters:
 4. Run `init` and `plan`, review the plan, announce the apply, and only then run it.
 
 Step 1 is only an early refusal: the approval that step 4 checks covers the files too (ADR 14).
-Each `Approval` does its own part of these steps: see `review.py`.
+Each `ApplyApproval` does its own part of these steps: see `review.py`.
 """
 
 from collections.abc import Sequence
@@ -44,7 +44,7 @@ from foretell.terraform.execution.operations import (
     reject_provider_actions,
 )
 from foretell.terraform.execution.result import ErrorKind, RunError, RunResult, make_result
-from foretell.terraform.execution.review import Approval, ReviewedRun
+from foretell.terraform.execution.review import ApplyApproval, ReviewedRun
 from foretell.terraform.execution.state import keep_errored_state
 from foretell.terraform.initialization import Initializer
 from foretell.terraform.installation import get_data_dir, read_installation
@@ -79,7 +79,7 @@ class ApplyOutcome:
 
 
 async def apply_approved(
-    approval: Approval,
+    approval: ApplyApproval,
     apply: ApplyInputs,
     settings: AgentSettings,
     masker: Masker,

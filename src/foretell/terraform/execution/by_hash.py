@@ -23,7 +23,7 @@ from foretell.terraform.execution.directory import (
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import RunFailed
 from foretell.terraform.execution.result import ErrorKind
-from foretell.terraform.execution.review import Approval, ReviewedRun
+from foretell.terraform.execution.review import ApplyApproval, ReviewedRun
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.installation import find_workspace, get_data_dir
 from foretell.terraform.isolation import allow_writing
@@ -56,7 +56,7 @@ class HashMismatch(RunFailed):
 
 
 @dataclass(frozen=True, repr=False)
-class HashApproval(Approval):
+class HashApproval(ApplyApproval):
     """The checks that both kinds of hash share.
 
     Attributes:

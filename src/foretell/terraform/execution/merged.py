@@ -18,7 +18,7 @@ from foretell.terraform.execution.directory import (
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import RunFailed
 from foretell.terraform.execution.result import ErrorKind
-from foretell.terraform.execution.review import Approval, Receipt, ReviewedRun
+from foretell.terraform.execution.review import ApplyApproval, Receipt, ReviewedRun
 from foretell.terraform.graph.hcp import HCP_BACKENDS
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.plan.approval import Scope, StackSetup, builds_from_nothing, has_resources
@@ -54,7 +54,7 @@ class ApprovalMissing(RunFailed):
 
 
 @dataclass(frozen=True, repr=False)
-class MergedStack(Approval):
+class MergedStack(ApplyApproval):
     """A stack of a merged pull request: what may be applied, and where the state is.
 
     Attributes:

@@ -1,6 +1,6 @@
 """Decide whether the plan that `foretell apply` has just made may be applied.
 
-The invariant: `Approval.review` returns only if the plan is approved, no rule blocks it, and
+The invariant: `ApplyApproval.review` returns only if the plan is approved, no rule blocks it, and
 it runs no provisioners or hooks unless the user allows those. The one exception is a merged stack
 whose plan changes nothing, and isn't applied. A refusal's message omits the plan's hash, which
 would approve it.
@@ -143,7 +143,7 @@ class Receipt(Frozen):
         await self.permit.announce(self.approved, self.current)
 
 
-class Approval(ABC):
+class ApplyApproval(ABC):
     """What was approved, and how. `apply_approved` calls these methods in this order."""
 
     async def check_files(self, apply: ApplyInputs, masker: Masker) -> Sequence[str]:
