@@ -8,7 +8,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.config import ClusterConfig
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import ArgoCluster
-from foretell.system.cache_keys import make_key
+from foretell.system.cache_keys import encode
 
 
 class GitOpsSettings(Frozen):
@@ -44,8 +44,8 @@ class WalkSide(Frozen):
         """Differs between the revisions if an edit of the config may affect every source."""
         # Clusters and the config's own chart affect only the sources whose specs have them.
         gitops = replace(self.gitops, clusters=(), cluster_secrets=())
-        access = replace(self.context.access, own_chart=None)
-        return make_key(gitops, access, self.context.settings)
+        access = replace(self.context.access, base=None, own_chart=None)
+        return encode((gitops, access, self.context.settings))
 
     def reset_limit(self) -> WalkSide:
         """Return a copy with a new budget of sources."""
