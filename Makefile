@@ -139,9 +139,10 @@ chaos: setup ## kill servers, workers and connections, and check that nothing is
 
 fuzz: setup ## send random requests to the whole API, and try new examples in the property tests
 	$(PYTEST) -m hypothesis --hypothesis-profile=fuzz tests/unit tests/integration/server/test_event_order.py
-	FLEET_SEEDS=$$(date +%s)000:500 TEST_FLEETS=30 HISTORY_SEEDS=$$(date +%s)000:10 \
+	FLEET_SEEDS=$$(date +%s)000:500 TEST_FLEETS=30 HISTORY_SEEDS=$$(date +%s)000:10 CRD_SEED=$$(date +%s) \
 		$(PYTEST) --install-tools --hypothesis-profile=fuzz \
-		tests/real/discovery/test_generated_fleets.py tests/real/*/test_*_property.py
+		tests/real/discovery/test_generated_fleets.py tests/real/*/test_*_property.py \
+		tests/real/kubernetes/findings/test_*_property.py
 	OPTION_SEEDS=$$(date +%s)000:20 $(PYTEST) --install-tools -k generated tests/real/kubernetes
 	$(BIN)/python -m tests.fuzz
 

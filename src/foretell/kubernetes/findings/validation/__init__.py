@@ -5,7 +5,7 @@ removes them all. `findings/collect.py` calls its three stages:
 
 1. `plan_dry_run` in `selection.py` takes the objects to validate (`candidates.py`) except those
    with a predictable result (`harmless.py`, `policy_groups.py`), adds the CRDs and policies that
-   they need, and replaces their secrets (`stand_ins.py`).
+   they need (`crd_reduction.py`), and replaces their secrets (`stand_ins.py`).
 2. `perform_dry_run` in `session.py` sends them through `client.py`. Only this stage has I/O.
 3. `list_verdicts` in `verdicts.py` parses the responses (`errors.py`) and reports the new refusals.
    One that the real cluster may not repeat is only a note (`caveats.py`).

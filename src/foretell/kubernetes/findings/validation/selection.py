@@ -27,6 +27,7 @@ from foretell.kubernetes.findings.validation.candidates import (
     list_allocations,
     read_restricted_namespace,
 )
+from foretell.kubernetes.findings.validation.crd_reduction import reduce_crds
 from foretell.kubernetes.findings.validation.deletions import list_deletions, make_missing_crds
 from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
@@ -101,7 +102,7 @@ def _plan_deletions(cluster: Transition) -> tuple[DryRunStep, ...]:
     prepare = StandIns(cluster.input.placeholders, renames_namespaces=False).prepare
     steps = [DryRunStep(prepare(old.value), after=None, is_deletion=True) for old in deleted]
     steps += (DryRunStep(prepare(value), after=None) for value in context)
-    return tuple(steps)
+    return reduce_crds(steps)
 
 
 def match_deletions(cluster: Transition, result: DryRunResult) -> Iterator[CandidateResult]:
@@ -185,7 +186,7 @@ def _make_dry_run(
     missing_classes = _make_missing_classes(steps, state)
     manifests = [prepare(resource.value) for resource in (*context, *conflicting_services)]
     steps += (DryRunStep(value, after=None) for value in manifests + missing_classes)
-    return DryRun(tuple(steps), cluster_input.kube_version)
+    return DryRun(reduce_crds(steps), cluster_input.kube_version)
 
 
 def _assign_storage_class(step: DryRunStep, state: ClusterState) -> DryRunStep:
