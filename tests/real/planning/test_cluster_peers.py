@@ -456,9 +456,9 @@ async def test_a_finding_masks_the_secret_of_a_peer_that_no_lookup_matches(
 async def test_a_target_is_walked_to_its_end_if_its_peers_exceed_a_limit(
     shop: Shop, monkeypatch
 ) -> None:
-    async def exceed_limit(roots: Any, contexts: Any, *_: Any, **__: Any) -> None:
+    async def exceed_limit(roots: Any, sides: Any, *_: Any, **__: Any) -> None:
         while True:  # until it raises
-            await contexts.head.render(roots.head[-1].spec.sources[0])
+            await sides.head.context.render(roots.head[-1].spec.sources[0])
 
     monkeypatch.setattr("foretell.kubernetes.source_agents.peers.walk_sources", exceed_limit)
     spec = {"source": {"repoURL": URL, "path": "web"}, "destination": {"name": "in-cluster"}}

@@ -115,11 +115,14 @@ async def _find_tool(toolchain: Toolchain, cache: ContentCache) -> Path:
     if toolchain.get_pinned_version(tool):
         return tool
 
-    process = await cache.call(run, [str(tool), "version"], limits=_LIMITS)
-    version = _VERSION.search(process.stdout)
+    version = _VERSION.search(await cache.call(_ask_version, tool))
     if version and (int(version[1]), int(version[2])) < _MIN_VERSION:
         return await toolchain.find_pinned(KYVERNO)
     return tool
+
+
+async def _ask_version(tool: Path) -> bytes:
+    return (await run([str(tool), "version"], limits=_LIMITS)).stdout
 
 
 async def _evaluate_with_retry(tool: Path, batch: KyvernoBatch) -> KyvernoReport:
