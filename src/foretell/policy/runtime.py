@@ -179,7 +179,8 @@ class OpaCli(Service):
         exceeds a limit, and ToolUnusable if it's missing.
         """
         path = await self._toolchain.find(OPA)
-        capabilities = await self._capabilities.call(self._read_capabilities, path, dialect)
+        syntax = RegoDialect(is_v0=dialect.is_v0)
+        capabilities = await self._capabilities.call(self._read_capabilities, path, syntax)
 
         arguments = ["eval", "--format=json", "--stdin-input", *dialect.syntax_options]
         if dialect.is_strict:
