@@ -1,5 +1,6 @@
 """Runs of the agent `terraform-cloud` on a stand-in, from upload to result."""
 
+import functools
 import gzip
 import io
 import json
@@ -206,6 +207,7 @@ async def test_workspaces_of_one_repository_share_the_archive(
 ) -> None:
     packed: list[str] = []
 
+    @functools.wraps(harness.agent._tools.isolation.run)
     async def run(function: Any, *arguments: Any) -> Any:
         if function is pack:
             packed.append(arguments[1])
