@@ -15,7 +15,6 @@ plan although the remote changes, and for remembering the first of several equiv
 
 import asyncio
 import pickle
-from abc import ABC, abstractmethod
 from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -143,13 +142,15 @@ class _RunResults(MemoryCache):
     lifetime = "run"
 
 
-class _ScopedCache(Service, ABC):
+class _ScopedCache(Service):
     """Shares results only within the scope of a plan. The limits are for all plans together."""
 
-    _results: MemoryCache
+    def __init__(self, results: MemoryCache, *, has_one_scope: bool) -> None:
+        self._results = results
+        self._has_one_scope = has_one_scope
 
-    @abstractmethod
-    def _get_scope(self, plan_id: str) -> str: ...
+    def _get_scope(self, plan_id: str) -> str:
+        return "" if self._has_one_scope else plan_id
 
     async def call[**P, T](
         self, plan_id: str, step: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
@@ -166,10 +167,7 @@ class PlanCache(_ScopedCache):
     """Shares results only among the targets of one plan."""
 
     def __init__(self, max_results: int = 256, max_bytes: int = 128 * 1024**2) -> None:
-        self._results = _PlanResults(max_results, max_bytes)
-
-    def _get_scope(self, plan_id: str) -> str:
-        return plan_id
+        super().__init__(_PlanResults(max_results, max_bytes), has_one_scope=False)
 
 
 class RunCache(_ScopedCache):
@@ -182,11 +180,7 @@ class RunCache(_ScopedCache):
     def __init__(
         self, max_results: int = 256, max_bytes: int = 128 * 1024**2, *, is_one_run: bool
     ) -> None:
-        self._results = _RunResults(max_results, max_bytes)
-        self._is_one_run = is_one_run
-
-    def _get_scope(self, plan_id: str) -> str:
-        return "" if self._is_one_run else plan_id
+        super().__init__(_RunResults(max_results, max_bytes), has_one_scope=is_one_run)
 
 
 def log_cache_counts() -> None:
