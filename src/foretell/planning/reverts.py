@@ -102,7 +102,7 @@ def _amend(
     for invocation in target.invocations:
         results = []
         for result in invocation.results:
-            # A blocked target has lost the hashes of its Terraform plans.
+            # Restore the approval hash, which `aggregate_target` removed from the blocked target.
             if whole := planner.results.get(result.id):
                 result = ResultState.from_result(result.id, whole)
             findings = sort_findings(notes.get(finding, finding) for finding in result.findings)

@@ -6,8 +6,8 @@ So a cached step gets all that it depends on as arguments, and each of them is o
 - Data, such as JSON values, paths and frozen classes. The order of a mapping's keys and the fields
   that are marked as `DERIVED` don't count.
 - A function that is defined at module level, or a method of an object that can be encoded.
-- An object with `key_content`, which stands for it. A chart's files have their digest, so that
-  equal copies share a result. A `Service` has nothing.
+- An object whose `key_content` is encoded in its place. For a chart's files, that is their digest,
+  so equal copies share a result. A `Service` adds only the name of its class.
 
 Anything else is refused, including a closure, whose variables would be hidden inputs.
 """
@@ -33,7 +33,7 @@ _SALT = os.urandom(16)
 
 
 class Service:
-    """Does work for a step, like a sandbox or a semaphore, but has no effect on its result."""
+    """A helper of a step, such as a sandbox, that behaves the same for as long as a cache lives."""
 
     __slots__ = ()
 

@@ -94,7 +94,7 @@ class HelmInputs(Frozen):
 
     @property
     def key_content(self) -> dict[str, Any]:
-        """All fields, but none of the paths, so that the base and the head share a run."""
+        """All fields except those that name files, so that the base and the head share a run."""
         paths = dict.fromkeys(("repeated_keys", "pointers"))
         return get_fields(self) | paths | {"chart": self.chart.files}
 

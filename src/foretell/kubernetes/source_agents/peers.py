@@ -321,7 +321,7 @@ def _with_gitops_settings(peer: WalkSide, side: WalkSide) -> WalkSide:
 
 
 def _without_own_chart(side: WalkSide) -> WalkSide:
-    """Return the side of a target that pulls its chart as that of any other, to share a walk."""
+    """Remove the settings that only a target with a remote chart has, so that it shares a walk."""
     context = replace(side.context, access=replace(side.context.access, own_chart=None))
     return replace(side, context=context).with_origins(tracks_origins=True)
 

@@ -161,7 +161,8 @@ class SourceFetcher(Frozen):
         allowed = self._authorize_chart(reference)
         chart = allowed.reference
         key = [repr(chart), chart.url.user, chart.url.password]  # `repr` omits the credentials
-        key += map(repr, (allowed.is_listed, self.access.base))  # they select this machine's ones
+        # These two decide whether the pull may use this machine's credentials.
+        key += [repr(allowed.is_listed), repr(self.access.base)]
         name = f"{noun} from {chart.url.server}"
         pulled = await self._fetch_once(name, key, partial(self._pull, allowed))
         self.services.fetched.add(pulled.version)

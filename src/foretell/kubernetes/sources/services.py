@@ -1,4 +1,4 @@
-"""The tools, caches and limits of renders. They do the work, but don't affect a result."""
+"""The tools, caches and limits of renders, which stay the same during a plan."""
 
 import asyncio
 import os

@@ -62,7 +62,12 @@ class NameGroup(NamedTuple):
 
 
 class _Count(NamedTuple):
-    """A phrase such as "12 clusters", and the names that it stands for."""
+    """A phrase such as "12 clusters", and the names that it stands for.
+
+    Attributes:
+        label: `text` as it's printed, with "(set 2)" if an earlier count has the same text.
+        results: A suffix such as " with changes".
+    """
 
     text: str
     names: frozenset[str]

@@ -135,7 +135,7 @@ class Invocations(Session):
     ) -> None:
         """Settle an invocation of a later round. `invocation` is None if it has no results."""
         if invocation:
-            # The state's findings may be amended.
+            # After a revert, only `state` has the amended findings.
             pairs = zip(invocation.results, state.results, strict=True)
             results = tuple(replace(result, findings=own.findings) for result, own in pairs)
             done = make_done(results, state.evidence, state.facts)
