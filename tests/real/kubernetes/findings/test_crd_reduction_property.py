@@ -123,9 +123,13 @@ async def answer(client: DryRunClient, objects: list[Object]) -> list[tuple[int,
 
 
 async def test_a_reduced_crd_gives_the_same_answers(api_server_tools: Path, monkeypatch) -> None:
+    cases = [make_case(random.Random(f"{SEED} {number}")) for number in range(CRD_COUNT)]
+    # An object that has none of the declared fields.
+    schema = {"type": "object", "properties": {"a": INTEGER}}
+    cases.append(({"v1": schema, "v2": schema}, [{"typo": 1}]))
+
     crds, objects = [], []
-    for number in range(CRD_COUNT):
-        schemas, specs = make_case(random.Random(f"{SEED} {number}"))
+    for number, (schemas, specs) in enumerate(cases):
         for kind in (f"Kind{number}whole", f"Kind{number}reduced"):
             objects.append([make_object("zoo.test/v2", kind, "a", spec=spec) for spec in specs])
             crds.append(make_crd(kind, schemas))
