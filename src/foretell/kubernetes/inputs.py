@@ -12,7 +12,6 @@ The files come from a pull request, so both run in the sandbox, a child process.
 """
 
 import asyncio
-import os
 import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache, cached_property, lru_cache
@@ -30,7 +29,7 @@ from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import ContentCache
 from foretell.system.reads import Changes, Reads
-from foretell.system.tree import list_entries
+from foretell.system.tree import scan_entries
 
 GIT_CRYPT_HEADER = b"\0GITCRYPT\0"
 
@@ -211,14 +210,13 @@ def _list_charts(changes: Changes) -> frozenset[str]:
 
     Links, submodules and deleted files count too, because they may stand for a chart.
     """
-    head = changes.head
     charts = set()
-    for path in {*list_entries(head, ""), *changes.files}:
-        directory, name = os.path.split(path)
-        file = f"{head}/{path}"
+    entries = dict.fromkeys(changes.files, False) | dict(scan_entries(changes.head, ""))
+    for path, is_file in entries.items():
+        directory, _, name = path.rpartition("/")
         if name == "Chart.yaml":
             charts.add(directory)
-        elif name.endswith((".tgz", ".gz")) or os.path.islink(file) or not os.path.isfile(file):
+        elif name.endswith((".tgz", ".gz")) or not is_file:
             charts.add(path)
     return frozenset(charts)
 

@@ -36,7 +36,7 @@ from foretell.planning.change import InventoryReview, PlannedChange, TargetGuess
 from foretell.planning.commit import plan_commit
 from foretell.planning.configs import add_base_targets
 from foretell.planning.destroy import match_destroy_requests
-from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
+from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out_both, choose_base
 from foretell.planning.names import list_directories
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.cache_entries import check_entries_once
@@ -102,9 +102,8 @@ async def read_local_change(
     else:
         chosen = await choose_base(checkouts, root, locator, options.head)
 
-    base, head, branch_warning, origin = await asyncio.gather(
-        check_out(checkouts, root, chosen.revision),
-        check_out(checkouts, root, options.head),
+    (base, head), branch_warning, origin = await asyncio.gather(
+        check_out_both(checkouts, root, chosen.revision, options.head),
         get_outdated_branch_warning(root, chosen.revision, options.head),
         read_origin(root),
     )

@@ -67,16 +67,27 @@ async def choose_base(
     )
 
 
-async def check_out(checkouts: Checkouts, root: Path, revision: str) -> LocalCheckout:
+async def check_out_both(
+    checkouts: Checkouts, root: Path, base: str, head: str
+) -> tuple[LocalCheckout, LocalCheckout]:
+    """Like `check_out`, but the two directories share their equal files."""
+    first = await check_out(checkouts, root, base)
+    similar = None if base == WORKTREE else first.directory
+    return first, await check_out(checkouts, root, head, similar)
+
+
+async def check_out(
+    checkouts: Checkouts, root: Path, revision: str, similar: Path | None = None
+) -> LocalCheckout:
     """Copy a revision into the cache. Raises AgentRejected if it doesn't exist."""
     if revision == WORKTREE:
-        directory = await checkouts.copy_worktree(root)
+        directory = await checkouts.copy_worktree(root, similar)
         return LocalCheckout(revision, directory, Checkout(str(directory), revision=""))
 
     sha = await _resolve(checkouts, root, revision)
     # A git tag keeps its name, because templates get it as `version.tag`.
     version = revision if await _is_tag(checkouts, root, revision, sha) else sha
-    directory = await checkouts.check_out(root, sha)
+    directory = await checkouts.check_out(root, sha, similar)
     return LocalCheckout(revision, directory, Checkout(str(root), version))
 
 

@@ -10,6 +10,8 @@ An entry that doesn't match its seal, or has none, counts as missing, and its ow
 Reading a tool of 100 MB would slow down each plan. So a seal covers only the start of a large
 executable, which is instead flushed to the disk before it's sealed.
 
+A checkout's seal is made of the hashes that git has already: see `git/extraction.py`.
+
 A seal detects accidents. It doesn't stop anybody who can write to the cache.
 """
 
@@ -19,12 +21,12 @@ import os
 import stat
 import threading
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import lru_cache
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from foretell.system import tree
 from foretell.system.isolation.process_tree import remove_directory
@@ -33,6 +35,16 @@ _SEAL_SUFFIX: Final = ".seal"
 _LARGE_FILE_BYTES: Final = 1024**2
 _START_BYTES: Final = 4096
 _RUN: Final = ContextVar[object]("run", default=None)
+
+
+type _SealReader = Callable[[Path], bytes]
+
+
+class KnownSeal(NamedTuple):
+    """The seal of a new entry, and the function that computes it from an entry's files."""
+
+    value: bytes
+    read: _SealReader
 
 
 class _Check:
@@ -66,14 +78,14 @@ def _get_check(entry: Path) -> _Check:
     return _get_shared_check(run, entry) if run else _Check()
 
 
-def find(entry: Path) -> bool:
+def find(entry: Path, read_seal: _SealReader | None = None) -> bool:
     """Return whether an entry can be used. If it's a directory, protect it from pruning."""
     if not os.path.isdir(entry):
-        return is_whole(entry)
+        return is_whole(entry, read_seal)
 
     check = _get_check(entry)
     with check.lock:
-        check.has_passed = check.has_passed or is_whole(entry)
+        check.has_passed = check.has_passed or is_whole(entry, read_seal)
         try:
             os.utime(entry)
         except FileNotFoundError:  # another process has just pruned it
@@ -84,21 +96,24 @@ def find(entry: Path) -> bool:
         return check.has_passed
 
 
-def is_whole(entry: Path) -> bool:
+def is_whole(entry: Path, read_seal: _SealReader | None = None) -> bool:
     """Return whether an entry matches its seal now."""
     try:
-        return _get_seal_path(entry).read_bytes() == _compute_seal(entry)
+        return _get_seal_path(entry).read_bytes() == (read_seal or _compute_seal)(entry)
     except OSError:
         return False
 
 
-def publish(staged: Path, entry: Path, *, read_only: bool = False) -> None:
+def publish(
+    staged: Path, entry: Path, *, read_only: bool = False, seal: KnownSeal | None = None
+) -> None:
     """Seal a file or directory from `make_staging_dir`, and move it to `entry`.
 
     It replaces a damaged directory. An equal one stays, because another process may be reading it.
+    With `read_only`, the directory becomes read-only, as its content must be already.
     """
-    seal = _compute_seal(staged, flushes=True)
-    with _write_seal(entry, seal):
+    seal = seal or KnownSeal(_compute_seal(staged, flushes=True), _compute_seal)
+    with _write_seal(entry, seal.value):
         if not staged.is_dir():
             staged.replace(entry)
         elif _has_content(entry, seal):
@@ -154,9 +169,9 @@ def _remove_content(entry: Path) -> None:
         remove_directory(entry)
 
 
-def _has_content(entry: Path, seal: bytes) -> bool:
+def _has_content(entry: Path, seal: KnownSeal) -> bool:
     with suppress(OSError):
-        return _compute_seal(entry) == seal
+        return seal.read(entry) == seal.value
     return False
 
 
@@ -164,7 +179,7 @@ def _compute_seal(entry: Path, *, flushes: bool = False) -> bytes:
     """Return the digest of an entry. It has no times or owners, so a copy by tar still matches."""
     top = str(entry)
     if not entry.is_dir():
-        return _digest([_describe_file(top, flushes=flushes)])
+        return digest_lines([_describe_file(top, flushes=flushes)])
 
     lines = []
     pending = [top]
@@ -178,7 +193,7 @@ def _compute_seal(entry: Path, *, flushes: bool = False) -> bytes:
             else:
                 description = _describe_file(child.path, flushes=flushes)
             lines.append(f"{child.path.removeprefix(top)}\0{description}")
-    return _digest(lines)
+    return digest_lines(lines)
 
 
 def _describe_file(path: str, *, flushes: bool) -> str:
@@ -200,5 +215,6 @@ def _describe_file(path: str, *, flushes: bool) -> str:
     return f"file {is_executable} {status.st_size} {checksum}"
 
 
-def _digest(lines: list[str]) -> bytes:
+def digest_lines(lines: Iterable[str]) -> bytes:
+    """Return the seal for these descriptions of files, in any order."""
     return hashlib.sha256(os.fsencode("\0".join(sorted(lines)))).hexdigest().encode()

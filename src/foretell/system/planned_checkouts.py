@@ -11,6 +11,7 @@ import asyncio
 import json
 from pathlib import Path
 
+from foretell.errors import AgentRejected
 from foretell.model.inputs.context import Checkout
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.allowed_locations import AllowedLocations
@@ -18,7 +19,7 @@ from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
 from foretell.system.git.work_tree import WorkTree
-from foretell.system.memory_cache import ContentCache, await_both_sides
+from foretell.system.memory_cache import ContentCache
 from foretell.system.reads import Changes, compare_directories
 from foretell.system.tree import list_submodules
 from foretell.text.urls import UrlOrPath
@@ -60,16 +61,21 @@ class PlannedCheckouts:
         )
         return Checkout(str(merge.repository), merge.sha, checkout.url)
 
-    async def check_out(self, checkout: Checkout) -> Path:
-        """Return a directory with the checkout's files."""
+    async def check_out(self, checkout: Checkout, similar: Path | None = None) -> Path:
+        """Return a directory with the checkout's files. See `Checkouts.check_out`."""
         if not checkout.revision:
             return Path(checkout.repository)
         sha = await self._get_commit_id(checkout)
-        return await self._checkouts.check_out(Path(checkout.repository), sha)
+        return await self._checkouts.check_out(Path(checkout.repository), sha, similar)
 
     async def compare(self, base: Checkout, head: Checkout) -> Changes:
         """Return the differences between two checkouts."""
-        base_dir, head_dir = await await_both_sides(self.check_out(base), self.check_out(head))
+        try:
+            base_dir = await self.check_out(base)
+        except AgentRejected:
+            await self.check_out(head)  # if both fail, the author can only fix the head
+            raise
+        head_dir = await self.check_out(head, similar=base_dir if base.revision else None)
 
         async def find_changes() -> Changes:
             files = await self._list_changed_files(base, head, base_dir, head_dir)

@@ -22,8 +22,9 @@ from pathlib import Path, PurePosixPath
 from typing import Self
 
 from foretell.frozen import Frozen
-from foretell.system.tree import list_entries
+from foretell.system.tree import list_entries, scan_entries
 from foretell.text.decoding import decode_for_search
+from foretell.text.paths import collect_parents
 
 _MAX_LINKS = 40
 """Linux follows this many links in one path."""
@@ -305,7 +306,7 @@ class Changes(Frozen):
     def from_files(cls, base: Path, head: Path, files: Iterable[str]) -> Self:
         """Return the changes, given the files that differ."""
         changed_files = frozenset(files)
-        directories = _collect_parents(changed_files)
+        directories = frozenset(collect_parents(changed_files))
         added_or_removed = (
             directory
             for directory in directories
@@ -315,25 +316,17 @@ class Changes(Frozen):
         return cls(base, head, files=changed_files, directories=directories, paths=paths)
 
 
-def _collect_parents(paths: Iterable[str]) -> frozenset[str]:
-    parents: set[str] = set()
-    for path in paths:
-        ancestor = path
-        while ancestor:
-            ancestor = posixpath.dirname(ancestor)
-            if ancestor in parents:
-                break  # and so are all directories above it
-            parents.add(ancestor)
-    return frozenset(parents)
-
-
 def compare_directories(base: Path, head: Path) -> set[str]:
     """Return the files and links that differ, and the empty directories that only one side has."""
-    base_paths = set(list_entries(base, ""))
-    head_paths = set(list_entries(head, ""))
-    common_paths = base_paths & head_paths
-    modified = {path for path in common_paths if not _is_same_entry(base / path, head / path)}
-    return (base_paths ^ head_paths) | modified
+    base_entries = dict(scan_entries(base, ""))
+    head_entries = dict(scan_entries(head, ""))
+    modified = set()
+    for path in base_entries.keys() & head_entries.keys():
+        first, second = f"{base}/{path}", f"{head}/{path}"
+        is_hard_link = base_entries[path] and head_entries[path] and os.path.samefile(first, second)
+        if not (is_hard_link or _is_same_entry(Path(first), Path(second))):
+            modified.add(path)
+    return (base_entries.keys() ^ head_entries.keys()) | modified
 
 
 def _is_same_entry(first: Path, second: Path) -> bool:

@@ -16,8 +16,9 @@ import os
 import posixpath
 import shutil
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 
 from foretell.errors import AgentRejected, InvalidRequest
@@ -147,14 +148,17 @@ def make_private_directory(directory: Path) -> None:
             directory.chmod(0o700)
 
 
+def protect_content(directory: Path) -> None:
+    """Make everything below a directory read-only and private."""
+    for entry in list(_walk(str(directory))):
+        os.chmod(entry, stat.S_IMODE(entry.stat().st_mode) & 0o500)
+
+
 def publish_read_only(staging_dir: Path, directory: Path) -> Path:
-    """Rename `staging_dir` to `directory`, make it read-only and private, and return `directory`.
+    """Rename `staging_dir`, whose content is read-only, and make it so too. Return `directory`.
 
     If another process has created `directory` meanwhile, that process's files are kept.
     """
-    for entry in list(_walk(str(staging_dir))):
-        os.chmod(entry, stat.S_IMODE(entry.stat().st_mode) & 0o500)
-
     try:
         staging_dir.rename(directory)
     except OSError:
@@ -182,7 +186,8 @@ def is_empty_directory(path: Path) -> bool:
 
 def list_submodules(checkout: Path, top: str) -> list[str]:
     """Return the submodules at or below `top`, relative to the checkout."""
-    return [path for path in list_entries(checkout, top) if is_empty_directory(checkout / path)]
+    others = (path for path, is_file in scan_entries(checkout, top) if not is_file)
+    return [path for path in others if is_empty_directory(checkout / path)]
 
 
 def list_entries(root: Path, top: str) -> Iterator[str]:
@@ -190,30 +195,44 @@ def list_entries(root: Path, top: str) -> Iterator[str]:
 
     `top` and the results are relative to `root`. Pass "" for all of `root`.
     """
+    return (path for path, _ in scan_entries(root, top))
+
+
+def scan_entries(root: Path, top: str) -> Iterator[tuple[str, bool]]:
+    """Like `list_entries`, but also yield whether each one is a regular file."""
     pending = [top] if os.path.isdir(root / top) else []
     while pending:
         directory = pending.pop()
-        entries = list(os.scandir(root / directory))
+        entries = list(os.scandir(os.path.join(root, directory)))
         if directory and not entries:
-            yield directory
+            yield directory, False
+        prefix = posixpath.join(directory, "")
         for entry in entries:
-            path = posixpath.join(directory, entry.name)
             if entry.is_dir(follow_symlinks=False):
-                pending.append(path)
+                pending.append(prefix + entry.name)
             else:
-                yield path
+                yield prefix + entry.name, entry.is_file(follow_symlinks=False)
 
 
-def copy_entries(source: Path, names: Iterable[str], destination: Path) -> None:
+def copy_entries(
+    source: Path,
+    names: Iterable[str],
+    destination: Path,
+    copy_file: Callable[[str, str], object] = shutil.copy2,
+) -> None:
     """Copy files and links, and directories without their content. Skip names that don't exist."""
+    make_directory = cache(partial(os.makedirs, exist_ok=True))
     for name in names:
-        path = source / name
-        copy = destination / name
-        if path.is_symlink() or path.is_file():
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(path, copy, follow_symlinks=False)
-        elif path.is_dir():
-            copy.mkdir(parents=True, exist_ok=True)
+        path = f"{source}/{name}"
+        copy = f"{destination}/{name}"
+        if os.path.islink(path):
+            make_directory(os.path.dirname(copy))
+            os.symlink(os.readlink(path), copy)
+        elif os.path.isfile(path):
+            make_directory(os.path.dirname(copy))
+            copy_file(path, copy)
+        elif os.path.isdir(path):
+            make_directory(copy)
 
 
 def link_tree(source: Path, destination: Path) -> None:

@@ -11,6 +11,19 @@ def list_parents(path: str) -> Iterator[str]:
         yield path
 
 
+def collect_parents(paths: Iterable[str]) -> set[str]:
+    """Return all directories that contain one of the paths.
+
+    >>> sorted(collect_parents(["apps/web/a.yaml", "apps/b.yaml"]))
+    ['', 'apps', 'apps/web']
+    """
+    parents: set[str] = set()
+    children = paths
+    while children := {path.rpartition("/")[0] for path in children if path} - parents:
+        parents.update(children)
+    return parents
+
+
 def join(*parts: str) -> str:
     """Join and normalize a path."""
     path = posixpath.normpath(posixpath.join(*parts))

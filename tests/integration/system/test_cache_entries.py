@@ -16,6 +16,8 @@ from foretell.system.cache import CacheLimit
 from foretell.system.cache_entries import check_entries_once
 from foretell.system.cache_errors import explain_write_errors
 from foretell.system.git import Checkouts
+from foretell.system.git.extraction import find_checkout
+from foretell.system.reads import compare_directories
 from foretell.system.settings.agents import make_settings
 from foretell.system.tree import make_private_directory
 from foretell.text.urls import Url
@@ -72,7 +74,7 @@ async def test_a_damaged_checkout_is_made_again(
     assert read_files(await checkouts.copy_worktree(repository.directory)) == FILES
     directory = await checkouts.check_out(repository.directory, sha)
     assert read_files(directory) == FILES
-    assert cache_entries.is_whole(directory)
+    assert find_checkout(directory)
 
 
 @pytest.mark.parametrize(
@@ -96,6 +98,53 @@ def test_a_seal_covers_links_directories_and_large_files(tmp_path: Path, edit) -
 
     write_files(entry, edit)
     assert not cache_entries.find(entry)
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        {"link": Path("other")},
+        {"dir/file": None},
+        {"extra": ""},
+        {"dir/file": "b"},
+        {"module": None},
+    ],
+    ids=str,
+)
+async def test_the_seal_of_a_checkout_covers_what_git_has_listed(
+    repository: GitRepository, cache: Path, edit
+) -> None:
+    sha = repository.commit({"link": Path("dir/file"), "dir/file": "a", "é\udcff": "", "run": ""})
+    repository.git("update-index", "--add", "--cacheinfo", f"160000,{sha},module")
+    repository.git("update-index", "--chmod=+x", "run")
+    repository.git("commit", "--message=modes")
+    sha = repository.git("rev-parse", "HEAD").strip()
+    directory = await Checkouts.unrestricted(cache).check_out(repository.directory, sha)
+    assert find_checkout(directory)
+    assert not any(path.stat().st_mode & 0o277 for path in (directory, *directory.rglob("*")))
+
+    subprocess.run(["chmod", "-R", "u+w", directory], check=True)
+    write_files(directory, edit)
+    assert not find_checkout(directory)
+
+
+async def test_a_similar_checkout_shares_only_its_equal_files(
+    repository: GitRepository, cache: Path
+) -> None:
+    old = repository.commit({"same/a": "1", "edited": "1", "run": "1", "gone": "1", "swap": "1"})
+    (repository.directory / "run").chmod(0o755)
+    repository.commit({"gone": None, "swap": None})
+    new = repository.commit({"edited": "2", "swap/a": "2", "new": "2"})
+    checkouts = Checkouts.unrestricted(cache)
+
+    base = await checkouts.check_out(repository.directory, old)
+    head = await checkouts.check_out(repository.directory, new, similar=base)
+
+    assert find_checkout(base)
+    assert find_checkout(head)
+    files = [path for path in head.rglob("*") if path.is_file()]
+    assert [path for path in files if path.stat().st_nlink > 1] == [head / "same/a"]
+    assert compare_directories(base, head) == {"edited", "gone", "new", "swap", "swap/a"}
 
 
 async def test_a_whole_checkout_stays_for_its_readers_if_its_seal_is_lost(
@@ -228,7 +277,7 @@ async def test_a_seal_is_deleted_with_its_entry_and_not_before(
         await checkouts.prune(timedelta(days=7))
     else:
         await CacheLimit(cache, 2**19).evict_if_full()
-    assert cache_entries.is_whole(used)
+    assert find_checkout(used)
     assert len(list(cache.rglob("*.seal"))) == 1
 
 

@@ -231,7 +231,7 @@ def test_a_link_with_a_very_long_path_is_not_skipped(tmp_path: Path) -> None:
 async def test_a_tree_that_contains_itself_many_times_is_refused(
     repository: GitRepository, checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("foretell.system.git.checkouts.MAX_FILES", 1000)
+    monkeypatch.setattr("foretell.system.git.extraction.MAX_FILES", 1000)
     repository.commit({"a": "x"})
     tree = repository.git("rev-parse", "HEAD^{tree}")
     for _ in range(4):

@@ -15,7 +15,7 @@ Repositories and revisions can come from a pull request, so this module ensures 
 
 - `resolve` and `check_out` reject a revision that git could take for an option. Methods that take
   commit ids expect results of `resolve`.
-- Checking out a commit runs no filter or hook of the repository (`_extract_commit`).
+- Checking out a commit runs no filter or hook of the repository (`extraction.py`).
 - On a server, a local repository can't lead to git objects outside of the allowed directories
   (`_find_objects_dir`).
 - Files fetched with one set of credentials aren't returned for another (`make_directory_name`).
@@ -27,7 +27,6 @@ import asyncio
 import os
 import re
 import time
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -38,9 +37,9 @@ from typing import Final
 from foretell.errors import AgentRejected, RevisionNotFound
 from foretell.system import cache_entries, tree
 from foretell.system.cache import MIN_EVICTION_AGE, NO_CACHE_LIMIT, CacheLimit
-from foretell.system.cache_errors import explain_write_errors, probe_space
-from foretell.system.cancellation import run_to_completion
-from foretell.system.git.command import decode_lines, make_repository_with_alternates, run_git
+from foretell.system.cache_errors import explain_write_errors
+from foretell.system.git.command import decode_lines
+from foretell.system.git.extraction import extract_commit, find_checkout
 from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
 from foretell.system.git.mirrors import Mirrors, make_directory_name
@@ -50,7 +49,6 @@ from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED, Network
-from foretell.system.output import tail
 from foretell.system.tree import is_inside_any, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath
 
@@ -62,13 +60,10 @@ _UNUSED_TTL: Final = timedelta(days=7)
 _MAX_DIRECTORIES: Final = 500
 _WORKTREE_COPIES: Final = "worktree"
 
-# A small repository can expand to a huge checkout (a "git bomb"), so limit its bytes and files.
+# A small repository can expand to a huge checkout (a "git bomb"), so limit its bytes.
 MAX_TREE_BYTES: Final = 32 * 1024**3
 MAX_SERVER_TREE_BYTES: Final = 2 * 1024**3
 """Lower, because the workspaces of a server share its disk."""
-MAX_FILES: Final = 200_000
-_MAX_DEPTH: Final = 200
-"""Recursive code can't walk about 1,000 nested directories."""
 
 
 class Checkouts:
@@ -137,19 +132,22 @@ class Checkouts:
             raise RevisionNotFound(f"revision {revision} not found in {repository}")
         return sha
 
-    async def check_out(self, repository: UrlOrPath, sha: str) -> Path:
+    async def check_out(self, repository: UrlOrPath, sha: str, similar: Path | None = None) -> Path:
         """Return a read-only directory with the files of commit `sha`, a full id.
 
         Symlinks in the directory may point outside it, so open files only through `safe_join` or
         `safe_join_tree`. Raises AgentRejected if the commit is missing or too large.
+
+        Args:
+            similar: An earlier result of this plan. Sharing its equal files is faster.
         """
         if not FULL_SHA.fullmatch(sha):
             raise AgentRejected(f"{sha!r} is not a full commit id: resolve it first")
 
         directory = self._get_checkout_path(repository, sha)
         with explain_write_errors(self._cache_root):
-            if not await asyncio.to_thread(cache_entries.find, directory):
-                extract = partial(self._extract, repository, sha, directory)
+            if not await asyncio.to_thread(find_checkout, directory):
+                extract = partial(self._extract, repository, directory, similar)
                 await self._extractions.get_or_create(str(directory), extract)
         return directory
 
@@ -169,9 +167,8 @@ class Checkouts:
 
         directory = self._get_checkout_path(repository, merge.sha)
         with explain_write_errors(self._cache_root):
-            if not await asyncio.to_thread(cache_entries.find, directory):
-                objects_dir = merge.repository / "objects"
-                await self._write_tree(objects_dir, repository, merge.sha, directory)
+            if not await asyncio.to_thread(find_checkout, directory):
+                await self._write_tree(merge.repository / "objects", repository, directory)
         return directory
 
     async def has_tag(self, repository: UrlOrPath, name: str, plan_id: str = "") -> bool:
@@ -220,7 +217,7 @@ class Checkouts:
             return await self._open(repository).is_on_branch_or_tag(sha)
         return await self._mirrors.is_on_branch_or_tag(repository, sha)
 
-    async def copy_worktree(self, repository: Path) -> Path:
+    async def copy_worktree(self, repository: Path, similar: Path | None = None) -> Path:
         """Return a read-only copy of the work tree, without the files that git ignores.
 
         Unmodified files come from the commit. In the work tree, they may have other line endings,
@@ -229,7 +226,7 @@ class Checkouts:
         work_tree = await self._find_work_tree(repository)
         edits = await WorkTree(work_tree, self._cache_root.parent, self._env).list_edits()
         head = await self._open(work_tree).resolve_commit("HEAD")
-        head_dir = await self.check_out(work_tree, head) if head else None
+        head_dir = await self.check_out(work_tree, head, similar) if head else None
         await self._prune_if_due()
 
         copies_dir = self._checkouts_dir / _WORKTREE_COPIES
@@ -241,14 +238,17 @@ class Checkouts:
                 unmodified = (
                     name for name in tree.list_entries(head_dir, "") if name not in edited
                 )
-                await asyncio.to_thread(tree.copy_entries, head_dir, unmodified, content)
+                await asyncio.to_thread(
+                    tree.copy_entries, head_dir, unmodified, content, tree.link_or_copy
+                )
 
             not_deleted = (edit.path for edit in edits if not edit.is_deleted)
             await asyncio.to_thread(tree.copy_entries, work_tree, not_deleted, content)
 
             # Reuse the staging directory's unique name, without the dot that marks it unfinished.
             copy_dir = copies_dir / staging_dir.stem.lstrip(".")
-            return await asyncio.to_thread(tree.publish_read_only, content, copy_dir)
+            await asyncio.to_thread(tree.protect_content, content)
+            return tree.publish_read_only(content, copy_dir)
 
     async def prune(self, older_than: timedelta, *, max_directories: int = _MAX_DIRECTORIES) -> int:
         """Delete checkouts and mirrors that were unused for `older_than`, and return how many.
@@ -285,13 +285,13 @@ class Checkouts:
             await self._find_objects_dir(repository)
         return await self._open(repository).resolve_commit(revision)
 
-    async def _extract(self, repository: UrlOrPath, sha: str, directory: Path) -> None:
+    async def _extract(self, repository: UrlOrPath, directory: Path, similar: Path | None) -> None:
         if isinstance(repository, Path):
             objects_dir = await self._find_objects_dir(repository)
-            await self._write_tree(objects_dir, repository, sha, directory)
+            await self._write_tree(objects_dir, repository, directory, similar)
         else:
-            async with self._mirrors.open_objects(repository, sha) as objects_dir:
-                await self._write_tree(objects_dir, repository, sha, directory)
+            async with self._mirrors.open_objects(repository, directory.name) as objects_dir:
+                await self._write_tree(objects_dir, repository, directory, similar)
 
     async def _find_objects_dir(self, repository: Path) -> Path:
         """Return the git object directory of a local repository.
@@ -314,99 +314,24 @@ class Checkouts:
         return objects_dir
 
     async def _write_tree(
-        self, objects_dir: Path, repository: UrlOrPath, sha: str, directory: Path
+        self,
+        objects_dir: Path,
+        repository: UrlOrPath,
+        directory: Path,
+        similar: Path | None = None,
     ) -> None:
         await self._prune_if_due()
         await self._cache_limit.evict_if_full()
         # A local path can be a CI runner's or a server's, and the message goes into comments.
         name = str(repository) if isinstance(repository, Url) else "the repository"
         max_bytes = MAX_TREE_BYTES if self._allowed_roots is None else MAX_SERVER_TREE_BYTES
-        await _extract_commit(
-            objects_dir, sha, directory, repository_name=name, max_bytes=max_bytes, env=self._env
-        )
-
-
-async def _extract_commit(
-    objects_dir: Path,
-    sha: str,
-    directory: Path,
-    *,
-    repository_name: str,
-    max_bytes: int,
-    env: Mapping[str, str],
-) -> None:
-    """Create the read-only `directory`. Raises AgentRejected if the commit is missing or too large.
-
-    A checkout in the commit's own repository would be unsafe: its config and attributes could make
-    git run arbitrary programs. So the checkout uses a temporary repository that only shares the
-    objects. The size is checked before any file is written, and the directory appears only when
-    it's complete.
-
-    Args:
-        objects_dir: The git object directory that has the commit, such as `.git/objects`.
-        repository_name: Only for messages.
-    """
-    with make_staging_dir(directory.parent) as staging_dir:
-        git_dir = staging_dir / "git"
-        content = staging_dir / "tree"
-        make_repository_with_alternates(git_dir, objects_dir, sha)
-        content.mkdir()
-
-        listing = await run_git(f"--git-dir={git_dir}", "ls-tree", "-r", "-l", "-z", sha, env=env)
-        if listing.returncode != 0:
-            raise AgentRejected(f"revision {sha} not found in {repository_name}")
-        commit_name = f"commit {sha} of {repository_name}"
-        _check_tree_listing(listing.stdout, commit_name, max_bytes)
-
-        location = (f"--git-dir={git_dir}", f"--work-tree={content}")
-        for command in (("read-tree", sha), ("checkout-index", "--all", "--quiet")):
-            completed = await run_git(*location, *command, env=env)
-            if completed.returncode != 0:
-                probe_space(staging_dir, extra_bytes=2 * len(listing.stdout))  # for git's index
-                raise AgentRejected(f"cannot check out {commit_name}: {tail(completed.stderr)}")
-
-        # Otherwise, the thread could publish a tree whose deletion has begun.
-        publish = partial(cache_entries.publish, content, directory, read_only=True)
-        await run_to_completion(asyncio.to_thread(publish))
-
-
-def _check_tree_listing(listing: bytes, commit_name: str, max_bytes: int) -> None:
-    """Raise AgentRejected if a commit is too deep, incomplete or too large to check out.
-
-    `listing` is the output of `git ls-tree -r -l -z`, with entries `MODE TYPE ID SIZE<TAB>PATH`.
-    SIZE is `-` for a submodule, and `BAD` for a file whose content the clone lacks.
-    """
-    sizes = []
-    for entry in filter(None, listing.split(b"\0")):
-        fields, _, path = entry.decode(errors="replace").partition("\t")
-        size = fields.split()[3]
-        if path.count("/") > _MAX_DEPTH:
-            raise AgentRejected(
-                f"{commit_name} nests directories deeper than {_MAX_DEPTH} levels, in "
-                f"{path.partition('/')[0]}: move those files up"
-            )
-        if size == "BAD":
-            raise AgentRejected(
-                f"cannot check out {commit_name}: the clone lacks the content of {path}. "
-                "Clone it again, without `--filter`"
-            )
-        sizes.append((0 if size == "-" else int(size), path))
-
-    if len(sizes) > MAX_FILES:
-        counts = Counter(path.partition("/")[0] for _, path in sizes)
-        ((directory, count),) = counts.most_common(1)
-        raise AgentRejected(
-            f"{commit_name} has {len(sizes):,} files, and the limit is {MAX_FILES:,} files. "
-            f"{directory} has {count:,} of them. Move files that aren't deployed to a submodule"
-        )
-
-    total_bytes = sum(size for size, _ in sizes)
-    if total_bytes > max_bytes:
-        largest_bytes, largest = max(sizes)
-        raise AgentRejected(
-            f"{commit_name} has {total_bytes:,} bytes, and the limit is {max_bytes:,} bytes. "
-            f"Its largest file is {largest}, with {largest_bytes:,} bytes. "
-            "Move large files that aren't deployed to Git LFS or a submodule"
+        await extract_commit(
+            objects_dir,
+            directory,
+            similar=similar,
+            repository_name=name,
+            max_bytes=max_bytes,
+            env=self._env,
         )
 
 

@@ -95,6 +95,7 @@ async def run_git(
     env: Mapping[str, str],
     timeout: timedelta | None = None,
     stdin: bytes | None = None,
+    umask: int | None = None,
 ) -> CompletedProcess:
     """Run git and return the result, whatever its exit status.
 
@@ -102,7 +103,9 @@ async def run_git(
     its memory or output limit, git isn't installed, or the server isn't allowed.
     """
     config = _SAFE_CONFIG | (remote.make_config() if remote else {})
-    limits = replace(LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None)
+    limits = replace(
+        LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None, umask=umask
+    )
     if "fetch" in arguments:
         limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
 

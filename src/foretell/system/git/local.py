@@ -15,6 +15,8 @@ from foretell.system.git.command import run_git
 from foretell.system.isolation.process import EMPTY_ENV, CompletedProcess
 from foretell.system.output import tail
 
+DIFF_OPTIONS: Final = ("-r", "--name-only", "--no-renames", "--ignore-submodules=none", "-z")
+"""They make `git diff-tree` print each path that differs, followed by a null byte."""
 _SUBMODULE_MODES: Final = b":160000 160000 "
 """How `git diff-index` starts an entry that is a submodule both before and after."""
 
@@ -62,9 +64,8 @@ class LocalRepository(Frozen):
 
     async def list_changes(self, base: str, head: str) -> list[str]:
         """Return the files, links and submodules that differ between two commits."""
-        options = ("-r", "--name-only", "--no-renames", "--ignore-submodules=none", "-z")
         failure = f"cannot compare commit {base} with {head}"
-        output = await self.read("diff-tree", *options, base, head, failure=failure)
+        output = await self.read("diff-tree", *DIFF_OPTIONS, base, head, failure=failure)
         return [os.fsdecode(name) for name in output.split(b"\0") if name]
 
     async def list_changed_submodules(self, sha: str) -> list[str]:

@@ -112,6 +112,7 @@ def _cache_providers(directory: WorkingDirectory, cache_entry: Path, lock_text: 
                     shutil.copytree(providers / name, content / name)
         except OSError:
             return False
+        tree.protect_content(content)
         cache_entries.publish(content, cache_entry, read_only=True)
     return True
 
