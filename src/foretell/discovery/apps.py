@@ -38,7 +38,12 @@ from foretell.discovery.names import (
     make_template_variables,
 )
 from foretell.discovery.path_targets import build_path_targets, make_target
-from foretell.discovery.scan.helmfiles import DEFAULT_ENVIRONMENT, Helmfiles, read_helmfile_names
+from foretell.discovery.scan.helmfiles import (
+    DEFAULT_ENVIRONMENT,
+    Helmfiles,
+    is_helmfile,
+    read_helmfile_names,
+)
 from foretell.discovery.scan.layout import RepositoryLayout
 from foretell.discovery.scan.packed_charts import has_packed_deployer
 from foretell.discovery.scan.references import may_render_deployer, passes_deployer_source
@@ -187,7 +192,8 @@ class AppList:
         files = self._layout.files
         parents = (path, join(path, "helmfile.d"))
         candidates = [path, *(child for parent in parents for child in files.list_children(parent))]
-        return Helmfiles(files, files.files.intersection(candidates))
+        found = (file for file in candidates if is_helmfile(file, files.read(file)))
+        return Helmfiles(files, sorted(files.files.intersection(found)))
 
     def _list_files_of_releases(self, entries: Mapping[str, AppPathModel]) -> Iterator[str]:
         for path, entry in entries.items():

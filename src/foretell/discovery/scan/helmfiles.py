@@ -29,21 +29,17 @@ _DIRECTORY = "helmfile.d"
 
 
 class Helmfiles:
-    """The helmfiles among some files, in all revisions.
+    """The helmfiles of all revisions, given the files for which `is_helmfile` is true.
 
     Attributes:
         roots: The files and `helmfile.d` directories that no other helmfile includes.
         paths: For each helmfile or included file, globs for its charts, values and manifests.
     """
 
-    def __init__(self, files: RepositoryFiles, candidates: Iterable[str]) -> None:
+    def __init__(self, files: RepositoryFiles, helmfiles: Iterable[str]) -> None:
         self._files = files
         # Each helmfile's parts are the file itself, and all that it includes at any depth.
-        self._parts = {
-            path: find_reachable(path, self._list_includes)
-            for path in sorted(candidates)
-            if _is_helmfile(path, files)
-        }
+        self._parts = {path: find_reachable(path, self._list_includes) for path in helmfiles}
         included = {part for path, parts in self._parts.items() for part in parts - {path}}
         self.roots = sorted({_find_root(path) for path in self._parts if path not in included})
         self.paths = self._index_path_patterns()
@@ -94,14 +90,15 @@ class Helmfiles:
         return [file for file in paths if file in self._files.files and file.endswith(suffixes)]
 
 
-def _is_helmfile(path: str, files: RepositoryFiles) -> bool:
+def is_helmfile(path: str, text: str) -> bool:
+    """Return whether a file is a helmfile, going by its name and its top-level keys."""
     if _HELMFILE_PATH.search(path):
-        return bool(_RELEASES_KEY.search(files.read(path)))
+        return bool(_RELEASES_KEY.search(text))
     if not path.endswith((".yaml", ".yml", ".yaml.gotmpl")) or "values" in posixpath.basename(path):
         return False
 
     # With a name such as `clusters/eu.yaml`, a `releases` key alone isn't enough evidence.
-    text = f"\n{files.read(path)}"
+    text = f"\n{text}"
     has_settings = "\nhelmDefaults:" in text or "\nrepositories:" in text
     return has_settings and "\nreleases:" in text and " chart:" in text
 

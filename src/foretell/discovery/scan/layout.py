@@ -16,9 +16,8 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence, Set
 from functools import cached_property, lru_cache
-from itertools import filterfalse
 
-from foretell.discovery.scan.helmfiles import Helmfiles
+from foretell.discovery.scan.helmfiles import Helmfiles, is_helmfile
 from foretell.discovery.scan.references import (
     GitOpsObject,
     convert_json_documents,
@@ -77,7 +76,6 @@ class RepositoryLayout:
 
     def __init__(self, files: RepositoryFiles) -> None:
         self.files = files
-        self.helmfiles = Helmfiles(files, filterfalse(is_skipped, files.files))
         self.units = TerragruntUnits(files, is_skipped_for_terraform)
         paths = sorted(files.files)
         self.root_modules = {
@@ -106,9 +104,18 @@ class RepositoryLayout:
         self.data_files: list[str] = []
         self.cluster_secrets: set[str] = set()
         packages = {*self.charts, *self.kustomizations}
+        helmfiles = []
         for path in paths:
             if is_yaml_name(path.removesuffix(".gotmpl")):
-                self._add_yaml_file(path, packages)
+                text = files.read(path)
+                self._add_yaml_file(path, text, packages)
+                if is_helmfile(path, text) and not is_skipped(path):
+                    helmfiles.append(path)
+
+        self.helmfiles = Helmfiles(files, helmfiles)
+        parts = self.helmfiles.paths
+        self.manifests = [path for path in self.manifests if path not in parts]
+        self.data_files = [path for path in self.data_files if path not in parts]
 
         self._mentioned_directories: dict[str, set[str]] = {}  # a cache, by file
 
@@ -140,14 +147,14 @@ class RepositoryLayout:
                 paths += (join(directory, name) for name in find_kustomization_paths(text))
         return [path for path in paths if path in self.files.files]
 
-    def _add_yaml_file(self, path: str, packages: Set[str]) -> None:
-        text = convert_json_documents(self.files.read(path))
+    def _add_yaml_file(self, path: str, text: str, packages: Set[str]) -> None:
+        text = convert_json_documents(text)
         if objects := list(find_gitops_objects(text)):
             self.gitops_objects[path] = objects
         if CLUSTER_LABEL in text and "cluster" in find_values(re.escape(CLUSTER_LABEL), text):
             self.cluster_secrets.add(path)
 
-        if is_yaml_name(path) and path not in self.helmfiles.paths:
+        if is_yaml_name(path):
             api_version = _API_VERSION.search(text)
             if not api_version:
                 self.data_files.append(path)

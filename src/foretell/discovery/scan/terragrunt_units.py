@@ -38,7 +38,7 @@ class TerragruntUnits:
         self.revisions: dict[str, set[int]] = {}
         self.managed: set[str] = set()
         self.inputs: dict[str, set[str]] = {}
-        paths = (path for path in files.files if posixpath.basename(path) in UNIT_FILES)
+        paths = (path for path in files.files if path.rpartition("/")[2] in UNIT_FILES)
         directories = sorted({posixpath.dirname(path) for path in paths if not is_skipped(path)})
 
         for revision in files.revisions:

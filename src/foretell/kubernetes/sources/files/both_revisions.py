@@ -9,14 +9,14 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from pathlib import Path
 
 from foretell.model.sides import Sides
 from foretell.system.tree import is_inside_any
 from foretell.text.decoding import decode_for_search
 from foretell.text.globs import expand_pattern
-from foretell.text.paths import join, list_parents
+from foretell.text.paths import collect_parents, join, list_parents
 
 RevisionIndex = int
 """A position in `RepositoryFiles.revisions`. A single checkout is `BASE`."""
@@ -31,20 +31,21 @@ class RevisionTree:
 
     def __init__(self, root: Path) -> None:
         self.root = root
-        self.files = frozenset(self._walk(""))
-        directories = {file.rpartition("/")[0] for file in self.files}
-        self.paths = self.files.union(directories, *map(list_parents, directories))
+        self.files = frozenset(self._list_files())
+        self.paths = self.files | collect_parents(self.files)
 
-    def _walk(self, directory: str) -> Iterator[str]:
-        with os.scandir(self.root / directory) as entries:
-            for entry in entries:
-                path = f"{directory}/{entry.name}" if directory else entry.name
-                if entry.name in (".git", "node_modules") or not entry.name.isprintable():
+    def _list_files(self) -> Iterator[str]:
+        pending = [""]
+        while pending:
+            prefix = pending.pop()
+            for entry in list(os.scandir(f"{self.root}/{prefix}")):
+                name = entry.name
+                if name in (".git", "node_modules") or not name.isprintable():
                     continue
                 if entry.is_dir(follow_symlinks=False):
-                    yield from self._walk(path)
+                    pending.append(f"{prefix}{name}/")
                 elif entry.is_file(follow_symlinks=False) or self._links_to_file_in_checkout(entry):
-                    yield path
+                    yield prefix + name
 
     def _links_to_file_in_checkout(self, entry: os.DirEntry[str]) -> bool:
         return os.path.isfile(entry) and is_inside_any(Path(entry), [self.root])
@@ -53,8 +54,11 @@ class RevisionTree:
         """Return the first 1 MB of a file, or None if this revision doesn't have it."""
         if path not in self.files:
             return None
-        with open(f"{self.root}/{path}", "rb", buffering=0) as file:
-            return file.read(min(os.fstat(file.fileno()).st_size, _MAX_BYTES))
+        descriptor = os.open(f"{self.root}/{path}", os.O_RDONLY)
+        try:
+            return os.read(descriptor, min(os.fstat(descriptor).st_size, _MAX_BYTES))
+        finally:
+            os.close(descriptor)
 
     def read_text(self, path: str) -> str:
         """Return the first 1 MB of a file to search it, or "" if this revision doesn't have it."""
@@ -71,9 +75,13 @@ class RepositoryFiles:
         ]
         self.files = frozenset[str]().union(*(revision.files for revision in self.revisions))
         self.paths = frozenset[str]().union(*(revision.paths for revision in self.revisions))
-        self._children: dict[str, list[str]] = defaultdict(list)
+
+    @cached_property
+    def _children(self) -> dict[str, list[str]]:
+        children = defaultdict(list)
         for path in sorted(self.paths - {""}):
-            self._children[path.rpartition("/")[0]].append(path)
+            children[path.rpartition("/")[0]].append(path)
+        return children
 
     @property
     def sides(self) -> Sides[RevisionTree]:
