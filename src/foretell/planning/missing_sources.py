@@ -13,7 +13,6 @@ from foretell.model.status.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.coverage import compute_coverage
 from foretell.planning.planner import Planner
-from foretell.terraform.cli_agent.agent import TerraformAgent
 
 
 async def flag_missing_sources(
@@ -42,7 +41,7 @@ def _has_no_reader(file: ChangedFile) -> bool:
 
 def _has_stacks(report: PlanReport) -> bool:
     agents = (one.agent for rollup in report.targets for one in rollup.target.invocations)
-    return any(agent.type == TerraformAgent.type for agent in agents)
+    return any(agent.type == "terraform" for agent in agents)
 
 
 def _with_hint(inputs: PlanInputs, patterns: tuple[str, ...]) -> PlanInputs:
