@@ -18,7 +18,7 @@ and pytest-asyncio in automatic mode:
 import json
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
@@ -87,7 +87,7 @@ async def agent_tools(
     """
     settings = settings or Settings(private_hosts=("127.0.0.1", "localhost"))
     async with _LocalTemplates(size=1) as templates:
-        yield AgentTools(
+        tools = AgentTools(
             clock=SystemClock(),
             secrets=SecretResolver(environ or {}, None if trusted else settings.secret_roots),
             templates=templates,
@@ -98,6 +98,8 @@ async def agent_tools(
             secret_key=b"a key of this test installation, 40 bytes",
             settings=make_agent_settings(settings, trusted=trusted),
         )
+        async with aclosing(tools):
+            yield tools
 
 
 def make_side(

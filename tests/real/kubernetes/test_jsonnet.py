@@ -1,14 +1,19 @@
 """Plan Jsonnet, as a source of Argo CD and with the agent `jsonnet`."""
 
 import json
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from foretell.kubernetes.jsonnet import child
+from foretell.kubernetes.jsonnet.child import JsonnetRequest
 from foretell.kubernetes.source_agents.jsonnet_agent import JsonnetAgent
 from foretell.model.results.result import Done
 from foretell.reasons import Reason
+from foretell.system.isolation.process import Limits, MemoryExceeded, TimeExceeded
+from foretell.system.isolation.sandbox import Sandbox
 from tests.support.canary import assert_absent
 from tests.support.git import Files
 from tests.support.kubernetes.affected import README, assert_unaffected
@@ -127,6 +132,37 @@ async def test_an_error_shows_no_secret(planner: Planner, code: str, reason: str
     done = await plan(planner, files, {MAIN: code})
     assert reason in done.failure
     assert_absent(CANARY, repr(done))
+
+
+def make_request(root: Path, code: str) -> JsonnetRequest:
+    (root / "main.jsonnet").write_text(code)
+    imports = {"": {"main.jsonnet": "main.jsonnet"}}
+    return JsonnetRequest(
+        root=str(root), file="main.jsonnet", imports=imports, variables={}, has_tanka_builtins=False
+    )
+
+
+@pytest.mark.parametrize(
+    ("code", "error"),
+    [
+        ("local f(n) = if n == 0 then 1 else f(n - 1) + f(n - 1); f(60)", TimeExceeded),
+        ("std.length(std.foldl(function(a, _) a + a, std.range(1, 29), [1]))", MemoryExceeded),
+    ],
+)
+async def test_a_process_evaluates_many_programs_until_one_exceeds_a_limit(
+    tmp_path: Path, code: str, error: type[Exception]
+) -> None:
+    timeout = timedelta(seconds=1 if error is TimeExceeded else 60)
+    limits = Limits(timeout, 200 * 1024**2, 1024, network=False)
+    async with Sandbox(f"{child.__name__}:evaluate", limits, go_env={"GOGC": "100"}) as sandbox:
+        response = await sandbox.call(make_request(tmp_path, "importstr 'other'"))
+        assert response == {"status": "missing import", "text": "other"}
+        with pytest.raises(error):
+            await sandbox.call(make_request(tmp_path, code))
+        assert await sandbox.call(make_request(tmp_path, "6 * 7")) == {
+            "status": "done",
+            "text": "42\n",
+        }
 
 
 async def test_argo_cd_evaluates_each_file_of_a_directory(planner: Planner) -> None:

@@ -27,7 +27,7 @@ from foretell.system.agent_settings import AgentSettings
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock
 from foretell.system.git.versions import GitSource
-from foretell.system.isolation.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation, Sandbox
 from foretell.system.memory_cache import (
     ContentCache,
     PlanCache,
@@ -217,6 +217,7 @@ class AgentTools:
         cache: The output of tools such as helm. `memory_cache.py` describes the lifetimes.
         derived: Results that are cheap to compute. In `cache`, they would evict a tool's output.
         downloads: Separate from `run_cache`, so that nothing evicts a resolved version range.
+        sandboxes: The child processes that renderers have started, by their entry point.
         is_one_run: These tools serve one local command. See `RunCache`.
     """
 
@@ -235,6 +236,7 @@ class AgentTools:
     plan_cache: PlanCache = field(default_factory=lambda: PlanCache(10_000, 32 * 1024**2))
     run_cache: RunCache = field(default_factory=lambda: _make_run_cache(is_one_run=False))
     downloads: RunCache = field(default_factory=lambda: _make_download_cache(is_one_run=False))
+    sandboxes: dict[str, Sandbox] = field(default_factory=dict)
     is_one_run: bool = False
 
     @property
@@ -254,5 +256,7 @@ class AgentTools:
     async def aclose(self) -> None:
         """Stop the processes that the tools have started."""
         log_cache_counts()
+        while self.sandboxes:
+            await self.sandboxes.popitem()[1].aclose()
         if self.api_servers:
             await self.api_servers.aclose()

@@ -1,27 +1,18 @@
-"""The child process that evaluates Jsonnet for `foretell.kubernetes.jsonnet.render`.
+"""Evaluate Jsonnet in a sandbox, for `foretell.kubernetes.jsonnet.render`.
 
 A pull request can contain code that never ends or that fills the memory, so it runs in a process
-that can be killed. The process reads a `JsonnetRequest` as JSON from standard input, and
-writes the program's output. If it fails, it exits with one of the statuses below, and writes
-`ERROR_SEPARATOR` and the reason to standard error.
+that can be killed. Starting one takes longer than most programs, so it evaluates many of them.
 """
 
 import hashlib
 import json
 import os
 import re
-import sys
 from collections.abc import Callable, Mapping
-from typing import Any, NoReturn, TypedDict
+from contextlib import suppress
+from typing import Any, Literal, NoReturn, TypedDict
 
 from foretell.text.lfs import PLACEHOLDER, is_lfs_pointer
-
-INVALID_PROGRAM = 10
-MISSING_IMPORT = 11
-MISSING_LIBRARY = 12
-"""The package gojsonnet isn't installed. It has no wheel for some platforms."""
-ERROR_SEPARATOR = b"\0"
-"""Separates the reason from the output of `std.trace`, which also goes to standard error."""
 
 _TK_MODULE = b'{env: std.extVar("tanka.dev/environment")}'
 """The code behind Tanka's built-in `import "tk"`."""
@@ -39,27 +30,37 @@ class JsonnetRequest(TypedDict):
     has_tanka_builtins: bool
 
 
-def main() -> None:
-    """Evaluate the request."""
+class JsonnetResponse(TypedDict):
+    """The result of an evaluation. `text` is the output, Jsonnet's error or the missing name."""
+
+    status: Literal["done", "invalid program", "missing import", "missing library"]
+    text: str
+
+
+def evaluate(request: JsonnetRequest) -> JsonnetResponse:
+    """Run a program in a new Jsonnet VM."""
     try:
         import _gojsonnet
-    except ImportError:
-        _exit(MISSING_LIBRARY, "")
-    request: JsonnetRequest = json.load(sys.stdin)
+    except ImportError:  # it has no wheel for some platforms
+        return {"status": "missing library", "text": ""}
+
+    missing_names = []
 
     def import_file(directory: str, name: str) -> tuple[str, bytes]:
         if name == "tk" and request["has_tanka_builtins"]:
             return "<tk>", _TK_MODULE
 
         # Only the files that `program.py` has resolved inside the checkout can be read.
-        path = request["imports"].get(directory.rstrip("/"), {}).get(name)
-        if not path:
-            # Don't raise: the library reads past the end of an exception's message.
-            _exit(MISSING_IMPORT, name)
-        with open(os.path.join(request["root"], path), "rb") as file:
-            content = file.read()
-        return path, PLACEHOLDER if is_lfs_pointer(content) else content
+        if path := request["imports"].get(directory.rstrip("/"), {}).get(name):
+            with suppress(OSError), open(os.path.join(request["root"], path), "rb") as file:
+                content = file.read()
+                return path, PLACEHOLDER if is_lfs_pointer(content) else content
 
+        # Don't raise: the library reads past the end of an exception's message.
+        missing_names.append(name)
+        return "<missing>", b"error ''"
+
+    response: JsonnetResponse
     try:
         output = _gojsonnet.evaluate_snippet(
             "<top>",
@@ -68,15 +69,10 @@ def main() -> None:
             native_callbacks=_NATIVE_FUNCTIONS if request["has_tanka_builtins"] else {},
             **request["variables"],
         )
+        response = {"status": "done", "text": output}
     except RuntimeError as error:
-        _exit(INVALID_PROGRAM, str(error))
-    sys.stdout.buffer.write(output.encode())
-
-
-def _exit(status: int, reason: str) -> NoReturn:
-    sys.stderr.buffer.write(ERROR_SEPARATOR + reason.encode(errors="replace"))
-    sys.stderr.flush()
-    os._exit(status)
+        response = {"status": "invalid program", "text": str(error)}
+    return {"status": "missing import", "text": missing_names[0]} if missing_names else response
 
 
 def _parse_yaml(text: str) -> list[Any]:
@@ -141,6 +137,3 @@ _NATIVE_FUNCTIONS: dict[str, tuple[tuple[str, ...], Callable[..., Any]]] = {
 Mirrors `Funcs` in pkg/jsonnet/native/funcs.go (Tanka 0.38.0), except that the two functions which
 run other tools fail.
 """
-
-if __name__ == "__main__":
-    main()

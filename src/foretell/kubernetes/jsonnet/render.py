@@ -1,11 +1,11 @@
 """Evaluate Jsonnet in a child process with the limits of helm, and read its objects."""
 
 import json
+import os
 import re
-import signal
-import sys
 from collections.abc import Iterator
 from datetime import timedelta
+from time import monotonic
 from typing import Any, NoReturn
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
@@ -19,13 +19,19 @@ from foretell.kubernetes.jsonnet.program import JsonnetProgram
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames
-from foretell.system.isolation.process import CompletedProcess, Limits, ProcessError, run
+from foretell.system.isolation.limit_factor import read_limit_factor
+from foretell.system.isolation.process import Limits, OutputTooLarge, ProcessError
+from foretell.system.isolation.sandbox import FunctionFailed, Sandbox
+from foretell.system.tool_log import log_tool, report_activity
 
 _MISSING_VARIABLE = re.compile(
     r"RUNTIME ERROR: (?:Undefined external variable: (.*)|Missing argument: (.*)\n\tTop-level)"
 )
 _FROM_QUOTED_CODE_ON = re.compile(r'["(].*')
 _MAX_ERROR_LENGTH = 1500
+_ENTRY_POINT = f"{child.__name__}:evaluate"
+_LIMITS = Limits(timedelta(days=1), MAX_MEMORY_BYTES, 2 * MAX_OUTPUT_BYTES, network=False)
+"""Each call has a timeout of its own. The output is escaped, which can double its size."""
 
 
 async def render_program(
@@ -44,12 +50,11 @@ async def render_program(
         NotRenderable: The program may be valid, but needs something that isn't in the repository.
         AgentRejected: The program is invalid.
     """
-    request = json.dumps(_make_request(program)).encode()
-    completed = await tools.cache.call(_evaluate, request, program.file, timeout)
-    if completed.returncode != 0:
-        await tools.isolation.run(_raise_error, completed, program, secret_names)
+    response = await tools.cache.call(_evaluate, tools, _make_request(program), timeout)
+    if response["status"] != "done":
+        await tools.isolation.run(_raise_error, response, program, secret_names)
 
-    documents = await tools.isolation.run(_read_output, completed.stdout, program)
+    documents = await tools.isolation.run(_read_output, response["text"], program)
     return RenderResult(documents, values=(program.source.values,))
 
 
@@ -71,38 +76,50 @@ def _make_request(program: JsonnetProgram) -> child.JsonnetRequest:
     }
 
 
-async def _evaluate(request: bytes, file: str, timeout: timedelta) -> CompletedProcess:
-    limits = Limits(
-        timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
-    )
-    # -I ignores PYTHON* variables, and keeps the working directory out of the import path.
-    argv = [sys.executable, "-I", "-B", "-m", child.__name__]
-    try:
-        return await run(
-            argv, limits=limits, env=make_go_memory_env(), stdin=request, name="jsonnet"
+async def _evaluate(
+    tools: AgentTools, request: child.JsonnetRequest, timeout: timedelta
+) -> child.JsonnetResponse:
+    if _ENTRY_POINT not in tools.sandboxes:
+        tools.sandboxes[_ENTRY_POINT] = Sandbox(
+            _ENTRY_POINT, _LIMITS, max_processes=os.cpu_count() or 1, go_env=make_go_memory_env()
         )
+
+    sandbox = tools.sandboxes[_ENTRY_POINT]
+    prefix = f"cannot evaluate {request['file']}"
+    started = monotonic()
+    try:
+        with report_activity("jsonnet"):
+            response: child.JsonnetResponse = await sandbox.call(
+                request, timeout * read_limit_factor(), name="jsonnet"
+            )
     except ProcessError as error:
-        raise type(error)(f"cannot evaluate {file}: {error.message}") from error
+        raise type(error)(f"{prefix}: {error.message}") from error
+    except FunctionFailed as error:  # its message may quote a secret
+        raise AgentRejected(f"{prefix}: Jsonnet failed with {error.error_type}") from None
+    finally:
+        log_tool("jsonnet", monotonic() - started)
+
+    if len(response["text"]) > MAX_OUTPUT_BYTES:
+        raise OutputTooLarge(
+            f"{prefix}: jsonnet printed more than {MAX_OUTPUT_BYTES:,} bytes: reduce its output"
+        )
+    return response
 
 
 def _raise_error(
-    completed: CompletedProcess, program: JsonnetProgram, secret_names: SecretNames
+    response: child.JsonnetResponse, program: JsonnetProgram, secret_names: SecretNames
 ) -> NoReturn:
     """Raise the error for a failed evaluation. Run it in the sandbox: it reads the files."""
-    status = completed.returncode
     file = program.file
-    # For MISSING_IMPORT this is the imported name, and for INVALID_PROGRAM it's Jsonnet's error.
-    error_text = completed.stderr.rpartition(child.ERROR_SEPARATOR)[2].decode(errors="replace")
+    error_text = response["text"]
 
-    if status == child.MISSING_LIBRARY:
+    if response["status"] == "missing library":
         raise ToolUnusable(f"{file} needs the Python package gojsonnet. Install it, which needs Go")
-    if status == child.MISSING_IMPORT:
+    if response["status"] == "missing import":
         message = f"cannot find the import {error_text} of {file}"
         if program.missing_import_hint:
             raise NotRenderable(f"{message}. {program.missing_import_hint}", Reason.MISSING_SETTING)
         raise AgentRejected(f"{message}: check the path")
-    if status != child.INVALID_PROGRAM:
-        raise AgentRejected(f"cannot evaluate {file}: Jsonnet ended with status {status}")
     if program.source.is_standalone:
         _raise_if_not_renderable(error_text, file)
 
@@ -152,7 +169,7 @@ def _find_position(error_text: str) -> str:
     return stack_trace.partition("\t")[0]
 
 
-def _read_output(output: bytes, program: JsonnetProgram) -> tuple[YamlDocument, ...]:
+def _read_output(output: str, program: JsonnetProgram) -> tuple[YamlDocument, ...]:
     documents = []
     for manifest, cluster in _list_objects(json.loads(output), program):
         document = YamlDocument.from_object(manifest, program.file)

@@ -279,8 +279,8 @@ def _wrap_with_limits(argv: list[str], limits: Limits) -> list[str]:
 def _wrap_with_resource_limits(argv: list[str], limits: Limits) -> list[str]:
     """Wrap `argv` in `limits_child.py`, if any of that script's limits apply."""
     assignments = []
-    if not process_tree.can_measure() and sys.platform != "darwin":
-        assignments.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
+    if address_space := choose_address_space(limits):
+        assignments.append(f"AS={address_space}")
     if limits.file_bytes is not None:
         assignments.append(f"FSIZE={limits.file_bytes}")
     if limits.allowed_port is not None:
@@ -391,7 +391,7 @@ class _Child:
     async def _wait_within_limits(self, process: ChildProcess) -> int:
         """Return the exit code, or raise OutputTooLarge, MemoryExceeded or TimedOut."""
         exit_task = asyncio.ensure_future(self._wait_for_exit(process))
-        memory_task = asyncio.ensure_future(self._watch_memory(process.pid))
+        memory_task = asyncio.ensure_future(watch_memory(self.name, process.pid, self.limits))
         time_task = asyncio.ensure_future(self._watch_time(process.pid))
         stop_task = asyncio.ensure_future(self._stop_on_request(process))
         tasks: set[asyncio.Future[Any]] = {exit_task, memory_task, time_task}
@@ -442,22 +442,6 @@ class _Child:
         await self.pipes.drain()
         return returncode
 
-    async def _watch_memory(self, leader_pid: int) -> None:
-        """Kill the session and raise MemoryExceeded if its total memory exceeds the limit."""
-        for poll in itertools.count(1):
-            await asyncio.sleep(_MEMORY_POLL_SECONDS)
-            if poll % _POLLS_PER_FULL_SCAN == 0:
-                memory_by_pid = process_tree.measure_session_memory(leader_pid)
-            else:
-                memory_by_pid = process_tree.measure_tree_memory(leader_pid)
-            if sum(memory_by_pid.values()) > self.limits.memory_bytes:
-                process_tree.kill_session(leader_pid)
-                advice = "" if self.limits.network else f", or {advise_higher_limit()}"
-                raise MemoryExceeded(
-                    f"{self.name} used more than {self.limits.memory_bytes:,} bytes of memory and "
-                    f"was killed: reduce its input{advice}"
-                )
-
     async def _ensure_ended(self, process: ChildProcess) -> None:
         """Stop the child if it's still running."""
         if not process.has_exited:
@@ -477,6 +461,30 @@ class _Child:
         finally:
             process_tree.kill_session(process.pid)
         await exit_task
+
+
+async def watch_memory(name: str, leader_pid: int, limits: Limits) -> None:
+    """Kill the session and raise MemoryExceeded if its total memory exceeds the limit."""
+    for poll in itertools.count(1):
+        await asyncio.sleep(_MEMORY_POLL_SECONDS)
+        if poll % _POLLS_PER_FULL_SCAN == 0:
+            memory_by_pid = process_tree.measure_session_memory(leader_pid)
+        else:
+            memory_by_pid = process_tree.measure_tree_memory(leader_pid)
+        if sum(memory_by_pid.values()) > limits.memory_bytes:
+            process_tree.kill_session(leader_pid)
+            advice = "" if limits.network else f", or {advise_higher_limit()}"
+            raise MemoryExceeded(
+                f"{name} used more than {limits.memory_bytes:,} bytes of memory and "
+                f"was killed: reduce its input{advice}"
+            )
+
+
+def choose_address_space(limits: Limits) -> int | None:
+    """Return the limit for a Go program's address space, if `watch_memory` can't replace it."""
+    if process_tree.can_measure() or sys.platform == "darwin":
+        return None
+    return max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)
 
 
 def make_time_error(name: str, excess: str) -> TimeExceeded:

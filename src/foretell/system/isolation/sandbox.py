@@ -93,17 +93,20 @@ class FunctionFailed(ForetellError):
 class Sandbox(SandboxPool):
     """Calls `entry_point` ("package.module:function"), which takes and returns one JSON value."""
 
-    async def call(self, payload: Any, timeout: timedelta | None = None) -> Any:
+    async def call(self, payload: Any, timeout: timedelta | None = None, name: str = "") -> Any:
         """Call the function in a child process. `timeout` can only shorten the time limit.
+
+        `name` replaces the entry point in messages.
 
         Raises FunctionFailed if the function raises. Raises TimedOut, MemoryExceeded or
         OutputTooLarge if the call exceeds a limit, and ChildDied if the child ends unexpectedly.
         """
         request = json.dumps(payload, default=_encode_mapping).encode()
-        response = json.loads(await self._send_request(request, self._entry_point, timeout))
+        name = name or self._entry_point
+        response = json.loads(await self._send_request(request, name, timeout))
         if "failure" in response:
             failure = response["failure"]
-            _raise_if_over_limit(failure, self._entry_point, self._limits)
+            _raise_if_over_limit(failure, name, self._limits)
             raise FunctionFailed(failure["type"], failure["message"])
         return response["value"]
 

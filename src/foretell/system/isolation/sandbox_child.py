@@ -75,8 +75,9 @@ def main() -> None:
 
 def _set_fixed_limits(memory_bytes: int) -> None:
     """Set the limits that last for all calls. They are hard limits, which a call can't raise."""
-    with suppress(OSError, ValueError):  # macOS refuses it
-        resource.setrlimit(resource.RLIMIT_AS, (memory_bytes, memory_bytes))
+    if memory_bytes:  # otherwise, the parent watches the memory
+        with suppress(OSError, ValueError):  # macOS refuses it
+            resource.setrlimit(resource.RLIMIT_AS, (memory_bytes, memory_bytes))
     resource.setrlimit(resource.RLIMIT_NOFILE, (_MAX_OPEN_FILES, _MAX_OPEN_FILES))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 

@@ -15,7 +15,7 @@ import math
 import signal
 import subprocess
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import Final, Self
@@ -27,12 +27,15 @@ from foretell.system.isolation.child_process import ChildProcess
 from foretell.system.isolation.cpu_time import OutOfTime, limit_cpu_time
 from foretell.system.isolation.limit_factor import advise_higher_limit
 from foretell.system.isolation.process import (
+    EMPTY_ENV,
     Killed,
     Limits,
     MemoryExceeded,
     ProcessError,
+    choose_address_space,
     isolate_network,
     make_time_error,
+    watch_memory,
 )
 from foretell.system.isolation.sandbox_child import LENGTH_BYTES, ChildLimits
 from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
@@ -58,9 +61,20 @@ class SandboxPool(Service):
 
     `limits.timeout` applies to a call, `limits.memory_bytes` to the child's address space (Python
     alone needs about 30 MB), and `limits.output_bytes` to a result. `limits.network` is ignored.
+
+    A child that loads a Go library needs `go_env`, the variables for its runtime. Go reserves far
+    more address space than it uses, so this process then watches the child's memory instead.
     """
 
-    def __init__(self, entry_point: str, limits: Limits, *, max_processes: int = 1) -> None:
+    def __init__(
+        self,
+        entry_point: str,
+        limits: Limits,
+        *,
+        max_processes: int = 1,
+        go_env: Mapping[str, str] = EMPTY_ENV,
+    ) -> None:
+        self._go_env = go_env
         self._entry_point = entry_point
         self._limits = replace(limits, network=False).apply_factor()
         self._slots = asyncio.Semaphore(1)  # a running call holds one; `_add_slot` adds more
@@ -76,7 +90,7 @@ class SandboxPool(Service):
 
     def start(self) -> None:
         """Start a child now, so that it imports its modules while this process does other work."""
-        self._idle.append(_Child(self._entry_point, self._limits))
+        self._idle.append(self._start_child())
 
     async def aclose(self) -> None:
         """Kill the idle child processes. Busy processes are killed when their call ends."""
@@ -95,7 +109,7 @@ class SandboxPool(Service):
     @asynccontextmanager
     async def _borrow_child(self, task_name: str) -> AsyncIterator[_Child]:
         """Yield an idle or a new child that is ready. It's killed if the block raises."""
-        child = self._take_idle_child() or _Child(self._entry_point, self._limits)
+        child = self._take_idle_child() or self._start_child()
         try:
             if not child.is_ready:
                 await child.wait_until_ready(task_name)
@@ -108,6 +122,9 @@ class SandboxPool(Service):
             await child.kill()
         else:
             self._idle.append(child)
+
+    def _start_child(self) -> _Child:
+        return _Child(self._entry_point, self._limits, self._go_env)
 
     def _take_idle_child(self) -> _Child | None:
         """Return the most recently used child, or None if there is none or it has exited."""
@@ -144,8 +161,9 @@ class _Child:
     The constructor starts the process without an `await`, so that a canceled caller can kill it.
     """
 
-    def __init__(self, entry_point: str, limits: Limits) -> None:
-        self.process = _start_process(entry_point, limits)
+    def __init__(self, entry_point: str, limits: Limits, go_env: Mapping[str, str]) -> None:
+        self.process = _start_process(entry_point, limits, go_env)
+        self._needs_watching = bool(go_env)
         self.is_ready = False
         self._entry_point = entry_point
         self._limits = limits
@@ -166,7 +184,15 @@ class _Child:
         """Send a length-prefixed request, and return the response."""
         assert self._write_pipe is not None
         self._write_pipe.write(len(request).to_bytes(LENGTH_BYTES, "big") + request)
-        return await self._receive(task_name, timeout)
+        if not self._needs_watching:
+            return await self._receive(task_name, timeout)
+
+        watcher = asyncio.create_task(watch_memory(task_name, self.process.pid, self._limits))
+        try:
+            return await self._receive(task_name, timeout)
+        finally:
+            if not watcher.cancel():
+                watcher.result()  # raises MemoryExceeded, which explains the child's end
 
     def uses_too_much_memory(self) -> bool:
         """Return whether the child process holds so much memory that it should be replaced."""
@@ -212,9 +238,9 @@ class _Child:
             raise _make_exit_error(await self.process.wait(), task_name, self._limits) from error
 
 
-def _start_process(entry_point: str, limits: Limits) -> ChildProcess:
+def _start_process(entry_point: str, limits: Limits, go_env: Mapping[str, str]) -> ChildProcess:
     child_limits = ChildLimits(
-        memory_bytes=limits.memory_bytes,
+        memory_bytes=(choose_address_space(limits) or 0) if go_env else limits.memory_bytes,
         cpu_seconds=math.ceil(limits.timeout.total_seconds()),
         response_bytes=limits.output_bytes,
         file_bytes=limits.file_bytes or 0,
@@ -226,7 +252,7 @@ def _start_process(entry_point: str, limits: Limits) -> ChildProcess:
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
         cwd=get_scratch_directory(),
-        env={OWNER_ENV_VAR: str(get_scratch_directory())},
+        env={**go_env, OWNER_ENV_VAR: str(get_scratch_directory())},
     )
 
 
