@@ -19,7 +19,7 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from time import monotonic
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import replace
@@ -136,7 +136,8 @@ class ApiServer:
         pids: The processes of kube-apiserver and etcd, to limit their time.
         numbers: A counter that all borrowers share, so that it never repeats a number.
         marker_name: A random name for Foretell's own objects, which no manifest can guess.
-        is_reusable: A borrower that leaves objects behind must clear this, which stops the server.
+        crds: The CRDs that the last borrower has left for the next to reuse or remove, by URL path.
+        is_reusable: A borrower that leaves other objects must clear this, which stops the server.
     """
 
     version: str
@@ -145,6 +146,7 @@ class ApiServer:
     pids: Sequence[int] = ()
     numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     marker_name: str = field(default_factory=lambda: f"foretell-{secrets.token_hex(8)}")
+    crds: dict[str, dict[str, Any]] = field(default_factory=dict, repr=False)
     is_reusable: bool = True
 
 

@@ -58,8 +58,9 @@ def _describe(server: ApiServer, description: Path) -> None:
         "pids": server.pids,
         "number": next(server.numbers),
         "marker_name": server.marker_name,
+        "crds": server.crds,
     }
-    description.write_text(json.dumps(fields))
+    description.write_text(json.dumps(fields, default=str))
 
 
 @asynccontextmanager
@@ -89,6 +90,7 @@ async def _borrow(
             pids=fields["pids"],
             numbers=itertools.count(fields["number"]),
             marker_name=fields["marker_name"],
+            crds=fields["crds"],
         )
         yield server
         if server.is_reusable:

@@ -8,10 +8,17 @@ import re
 from contextlib import aclosing
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 from foretell.kubernetes.findings.validation.client import DryRunClient, is_accepted
 from foretell.kubernetes.findings.validation.crd_reduction import reduce_crd, reduce_crds
-from foretell.kubernetes.findings.validation.dry_run import DryRunStep, make_object
+from foretell.kubernetes.findings.validation.dry_run import (
+    DryRun,
+    DryRunStep,
+    MissingApi,
+    make_object,
+)
+from foretell.kubernetes.findings.validation.session import perform_dry_run
 from foretell.system.api_server import ApiServers
 from foretell.system.net.http import Response
 from foretell.system.settings import Settings
@@ -148,6 +155,28 @@ async def test_a_reduced_crd_gives_the_same_answers(api_server_tools: Path, monk
     seen = str(answers)
     for text in ("not declared in schema", "unknown field", "failed rule", "Required", "'f': 7"):
         assert text in seen or SEED, "the default cases cover each kind of answer"
+
+
+async def test_equal_crds_are_installed_once_and_others_are_removed(
+    api_server_tools: Path, monkeypatch
+) -> None:
+    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
+    crd = make_crd("Cage", {"v1": {"type": "object", "properties": {"a": INTEGER}}})
+    path = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{crd['metadata']['name']}"
+
+    async with aclosing(ApiServers(Toolchain(Settings()))) as servers:
+
+        async def run(name: str, *crd_steps: DryRunStep) -> tuple[object, object]:
+            cage = DryRunStep(None, make_object("zoo.test/v1", "Cage", name, spec={"a": 1}))
+            result = await perform_dry_run(servers, DryRun((*crd_steps, cage)))
+            async with servers.borrow("") as server:
+                stored = (await server.http.request("GET", path)).json()
+            return result.failures, stored["metadata"].get("uid")
+
+        first = await run("a", DryRunStep(crd, None))
+        assert first == ({}, ANY)
+        assert await run("b", DryRunStep(crd, None)) == first != ({}, None)
+        assert await run("c") == ({0: MissingApi.NO_CRD}, None)
 
 
 def test_only_a_crd_that_does_not_change_is_reduced() -> None:

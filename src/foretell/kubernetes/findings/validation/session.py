@@ -2,6 +2,7 @@
 
 Each step of a dry run is one object. The session *stores* the current version, ignoring errors,
 then *applies* the proposed version, and finally removes it so that the server can be reused.
+CRDs are slow to install and remove, so they stay until a session needs other ones.
 
 Objects are sent kind by kind, because some decide whether others are admitted: a new LimitRange
 must be in force before a Deployment's pod is tried. Admission reads such kinds from caches, so the
@@ -48,6 +49,7 @@ from foretell.kubernetes.objects.identity import (
     read_hook_phases,
 )
 from foretell.system.api_server import ApiServer, ApiServers, CannotStart
+from foretell.system.cache_keys import encode
 from foretell.system.isolation.cpu_time import OutOfTime, limit_cpu_time
 from foretell.system.isolation.limit_factor import advise_higher_limit, read_limit_factor
 from foretell.system.net.http import Response
@@ -113,12 +115,14 @@ class _Session:
         self._kinds = set(map(read_group_kind, self._manifests))
         self._ordinary_kinds = self._kinds - {*DEFINITIONS, *LIMIT_KINDS, *POLICY_AND_BINDING}
         self._client = DryRunClient(server)
+        self._unchanged_crds = _list_unchanged_crds(steps)
         self._namespace_responses: dict[str, Response] = {}
         self._failures: dict[int, StepFailure] = {}
         self._stored: set[int] = set()
 
     async def run(self) -> DryRunResult:
-        """Return the result, and leave the server either empty or marked as not reusable."""
+        """Return the result, and leave the server with only CRDs, or marked as not reusable."""
+        await self._reuse_or_remove_crds()
         await self._store_base_cluster()
         await self._enforce_definitions_and_limits()
         await self._enforce_policies()
@@ -129,6 +133,15 @@ class _Session:
         if self._server.is_reusable:
             await self._remove_all()
         return DryRunResult(self._server.version, self._failures, frozenset(self._stored))
+
+    async def _reuse_or_remove_crds(self) -> None:
+        left = self._server.crds
+        self._client.stored.update(left)
+        if encode(list(left.values())) != encode(self._unchanged_crds):
+            for path in left:
+                if not await self._client.remove(path):
+                    raise Unavailable("an earlier CRD can't be removed")
+        left.clear()
 
     async def _store_base_cluster(self) -> None:
         # Quotas come early, to count the objects. LimitRanges and policies come late, because a
@@ -296,10 +309,22 @@ class _Session:
         if not self._kinds.isdisjoint(POLICY_AND_BINDING):
             await self._wait_for_caches([POLICY])
 
-        for path in reversed(list(self._client.stored)):  # custom resources before their CRDs
-            if not await self._client.remove(path):
+        for path, value in reversed(list(self._client.stored.items())):
+            if read_group_kind(value) != CRD and not await self._client.remove(path):
                 self._server.is_reusable = False
+        for path, crd in self._client.stored.items():
+            # An edited one may hide objects in a version that it no longer serves. Without its
+            # content, it equals no other CRD.
+            self._server.crds[path] = crd if self._unchanged_crds else crd | {"spec": {}}
         await self._wait_for_caches(self._kinds & {*LIMIT_KINDS})
+
+
+def _list_unchanged_crds(steps: Sequence[DryRunStep]) -> list[KubeObject]:
+    """Return the CRDs that a dry run stores, or none if it also applies or deletes one."""
+    crds = [step for step in steps if read_group_kind(step.after or step.before or {}) == CRD]
+    if any(step.after or step.is_deletion for step in crds):
+        return []
+    return [step.before for step in crds if step.before]
 
 
 def _read_body(response: Response) -> str:
