@@ -82,9 +82,9 @@ class CiCommands(Frozen):
 
     @classmethod
     def find(cls, files: RepositoryFiles) -> CiCommands:
-        paths = [posixpath.split(path) for path in files.files]
-        charts = frozenset(directory for directory, name in paths if name == "Chart.yaml")
-        return cls(list(list_helm_commands(files)), charts, frozenset(name for _, name in paths))
+        paths = [path.rpartition("/") for path in files.files]
+        charts = frozenset(directory for directory, _, name in paths if name == "Chart.yaml")
+        return cls(list(list_helm_commands(files)), charts, frozenset(name for _, _, name in paths))
 
     def select(self, directory: str, chart_name: str) -> ChartCommands:
         """Return a chart's commands, even possible tests: missing one could hide a change."""

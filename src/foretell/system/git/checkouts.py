@@ -321,7 +321,8 @@ class Checkouts:
         similar: Path | None = None,
     ) -> None:
         await self._prune_if_due()
-        await self._cache_limit.evict_if_full()
+        if similar is None:  # otherwise, the limit was just checked for the same plan
+            await self._cache_limit.evict_if_full()
         # A local path can be a CI runner's or a server's, and the message goes into comments.
         name = str(repository) if isinstance(repository, Url) else "the repository"
         max_bytes = MAX_TREE_BYTES if self._allowed_roots is None else MAX_SERVER_TREE_BYTES
