@@ -16,6 +16,7 @@ So `is_public_setting` exempts ordinary settings from git, such as `receiver: te
 import hashlib
 import re
 from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property
 from typing import Any, Final
 
 from foretell.secrets.common_values import is_common_value
@@ -27,6 +28,7 @@ from foretell.secrets.references import is_vault_reference
 from foretell.secrets.search import find_substrings, list_encoded_forms
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.encoded_text import decode_text, find_base64_blocks
+from foretell.text.memo import remember_texts
 
 _MIN_CREDENTIAL_LENGTH: Final = 8
 _MAX_ENCODING_DEPTH: Final = 4  # levels of base64 inside base64
@@ -96,10 +98,7 @@ class RenderInputs:
         if not layers:
             return
 
-        forms_by_candidate = {
-            candidate: set(map(_normalize, list_encoded_forms(candidate)))
-            for candidate in self._list_candidates()
-        }
+        forms_by_candidate = self._forms_by_candidate
         all_forms = set[str]().union(*forms_by_candidate.values())
         present = find_substrings(all_forms, _normalize("\0".join(layers)))
         for candidate, forms in forms_by_candidate.items():
@@ -123,17 +122,25 @@ class RenderInputs:
         """Return whether an input is a plain name that is only used under keys such as `dbHost`."""
         return all(map(CONNECTION_KEY.search, self._keys_by_value[value])) and is_name(value)
 
-    def _list_candidates(self) -> set[str]:
-        """Return the inputs, and parts of inputs, that could be credentials."""
+    @cached_property
+    def _forms_by_candidate(self) -> dict[str, frozenset[str]]:
+        """The inputs, and parts of inputs, that could be credentials, each with its encodings."""
         # A map can have tokens as its keys, but most keys are field names, such as `oauth2Proxy`.
         unusual_keys = [key for key in self._keys if not may_be_object_name(key)]
         values = [value for value in self._keys_by_value if not self._is_connection_name(value)]
 
-        candidates: set[str] = set()
-        for text in (*values, *unusual_keys):
-            for layer in _decode_layers(text):
-                candidates.update(list_possible_credentials(layer))
-        return candidates
+        candidates = (one for text in (*values, *unusual_keys) for one in _list_candidates(text))
+        return {candidate: _list_normalized_forms(candidate) for candidate in candidates}
+
+
+@remember_texts(4_000_000)
+def _list_candidates(text: str) -> tuple[str, ...]:
+    return tuple(one for layer in _decode_layers(text) for one in list_possible_credentials(layer))
+
+
+@remember_texts(1_000_000)
+def _list_normalized_forms(candidate: str) -> frozenset[str]:
+    return frozenset(map(_normalize, list_encoded_forms(candidate)))
 
 
 def find_in_entries(values: Collection[str], secret_entries: Iterable[str]) -> set[str]:
@@ -142,6 +149,7 @@ def find_in_entries(values: Collection[str], secret_entries: Iterable[str]) -> s
     return find_substrings(values, "\0".join(layers))
 
 
+@remember_texts(2_000_000)
 def may_be_credential(text: str) -> bool:
     """Return whether a text has at least 8 characters, and looks random or contains a digit.
 

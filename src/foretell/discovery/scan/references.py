@@ -10,12 +10,13 @@ The text is untrusted, so the patterns limit backtracking with bounded (`{0,300}
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.inputs.revision import is_pinned
+from foretell.text.memo import remember_texts
 from foretell.text.nested import find_maps, get_field, get_maps
 from foretell.text.paths import is_yaml_name
 from foretell.text.yaml import dump, load_documents
@@ -92,10 +93,17 @@ def _convert_json(document: str) -> str:
         return document
 
 
-def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:
-    """Yield the Flux and Argo CD objects in a file, and the patches that change their paths."""
-    if not (_GITOPS_API.search(text) or _PATH_PATCH.search(text)):
-        return
+def find_gitops_objects(text: str) -> Sequence[GitOpsObject]:
+    """Return the Flux and Argo CD objects in a file, and the patches that change their paths."""
+    return _read_objects(text) if _GITOPS_API.search(text) or _PATH_PATCH.search(text) else ()
+
+
+@remember_texts(16_000_000)  # a pipeline discovers the base alone, and then both revisions
+def _read_objects(text: str) -> tuple[GitOpsObject, ...]:
+    return tuple(_list_objects(text))
+
+
+def _list_objects(text: str) -> Iterator[GitOpsObject]:
     for document in _SEPARATOR.split(text):
         if _PATH_PATCH.search(document):
             yield GitOpsObject("patch", paths=tuple(find_values("value", simplify(document))))

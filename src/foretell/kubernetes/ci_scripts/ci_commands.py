@@ -31,8 +31,9 @@ _WORKFLOW = re.compile(
     r"(?:\.(?:github|gitea|forgejo|gitlab|circleci|buildkite|woodpecker)/.*"
     r"|\.gitlab-ci|\.drone|azure-pipelines|bitbucket-pipelines)\.ya?ml|Jenkinsfile"
 )
-_SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")  # `ci/deploy.sh` or `bin/deploy`
-_TASK_FILE = re.compile(r"(?:.*/)?(?:Makefile|[Jj]ustfile|Taskfile\.ya?ml|[\w-]++\.mk)")
+_SCRIPT = re.compile(r"(?>.*/)?[\w-]++(?:\.sh|\.bash)?")  # `ci/deploy.sh` or `bin/deploy`
+_TASK_FILE = re.compile(r"(?>.*/)?(?:Makefile|[Jj]ustfile|Taskfile\.ya?ml|[\w-]++\.mk)")
+_ENTRY_POINT = re.compile(f"{_WORKFLOW.pattern}|{_TASK_FILE.pattern}")
 _TEST_DIRECTORY = re.compile(r"(?:^|/)(?:tests|e2e)/")
 _EXAMPLE_DIRECTORY = re.compile(r"(?:^|/)examples?/")
 _SCRIPT_ENDINGS = (".sh", ".bash", ".ps1", "Jenkinsfile")
@@ -295,8 +296,8 @@ def list_ci_files(
 
     Those are scripts, actions and YAML files.
     """
-    entry_points = [start] if start else sorted(filter(_is_entry_point, files.files))
-    scripts = frozenset(filter(_SCRIPT.fullmatch, files.files))
+    entry_points = [start] if start else sorted(filter(_ENTRY_POINT.fullmatch, files.files))
+    scripts = frozenset(filter(_SCRIPT.fullmatch, files.files) if entry_points else ())
 
     def list_named(caller: str) -> Iterable[str]:
         if not (_SCRIPT.fullmatch(caller) or caller.endswith(_ACTIONS) or caller in entry_points):
@@ -311,7 +312,7 @@ def _find_named_files(
     files: RepositoryFiles, caller: str, text: str, scripts: frozenset[str]
 ) -> Iterator[str]:
     """Yield the scripts, local actions and included YAML files that a CI file names."""
-    if not _SCRIPT.fullmatch(caller) or _is_entry_point(caller):
+    if not _SCRIPT.fullmatch(caller) or _ENTRY_POINT.fullmatch(caller):
         words = {join(word.lstrip("/")) for word in _WORD.findall(text)}
         words |= {word + action for word in words for action in _ACTIONS}
         for path in words & files.files:
@@ -340,8 +341,4 @@ def is_ci_file(files: RepositoryFiles, path: str) -> bool:
     if _TEST_DIRECTORY.search(path) or _EXAMPLE_DIRECTORY.search(path):
         return False
     is_script = path.endswith(_SCRIPT_ENDINGS) or files.read(path).startswith("#!")
-    return is_script or _is_entry_point(path) or f"/{path}".endswith(_ACTIONS)
-
-
-def _is_entry_point(path: str) -> bool:
-    return bool(_WORKFLOW.fullmatch(path) or _TASK_FILE.fullmatch(path))
+    return bool(is_script or _ENTRY_POINT.fullmatch(path) or f"/{path}".endswith(_ACTIONS))

@@ -17,6 +17,7 @@ from tree_sitter import Language, Node, Parser
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
 from foretell.terraform.hcl import format_literal
+from foretell.text.memo import remember_texts
 
 _LANGUAGE: Final = Language(tree_sitter_hcl.language())
 _FILE: Final = ""
@@ -46,6 +47,7 @@ class HclBlock(Frozen):
     blocks: tuple[HclBlock, ...]
 
 
+@remember_texts(500_000)  # a tree takes about a hundred times the memory of its text
 def parse_file(text: str) -> HclBlock | None:
     """Parse a file in the native syntax. Return None if it's invalid, or nested too deeply."""
     root = _parse_tree(text)

@@ -8,7 +8,7 @@
   into `KindResult.unmasked`, and its changed fields can raise the impact of a change.
 
 `resources` and `unmasked.changes` correspond by position. The order depends on the values, so both
-come from `_make_resource_changes`, which always sorts the redacted plan.
+have that of the redacted plan.
 """
 
 import json
@@ -106,10 +106,11 @@ def make_plan_result(
     hash_key = None if plan.is_hcp_redacted or plan.redacted else key
 
     redacted, secrets = redact_and_list_secrets(plan, rules)
-    unmasked = _make_unmasked(redact_references(plan, rules), redacted, secrets)
+    masked = list(_make_resource_changes(redacted))
+    unmasked = _make_unmasked(redact_references(plan, rules), redacted, masked, secrets)
     resources = tuple(
         raise_impact(change, values.fields)
-        for change, values in zip(_make_resource_changes(redacted), unmasked.changes, strict=True)
+        for change, values in zip(masked, unmasked.changes, strict=True)
     )
 
     return PlanResult(
@@ -182,8 +183,19 @@ def pair_with_originals(plan: ParsedPlan, redacted: ParsedPlan) -> Callable[[Cha
     return lambda masked: originals[id(masked)]
 
 
-def _make_unmasked(plan: ParsedPlan, redacted: ParsedPlan, secrets: frozenset[str]) -> Unmasked:
-    """Return the real values of `plan`, with its changes in the same order as for `redacted`."""
+def _make_unmasked(
+    plan: ParsedPlan,
+    redacted: ParsedPlan,
+    masked: Sequence[ResourceChange],
+    secrets: frozenset[str],
+) -> Unmasked:
+    """Return the real values of `plan` for the `masked` changes, which are those of `redacted`."""
+    get_original = pair_with_originals(plan, redacted)
+    real = list(masked)
+    for index, reported in enumerate(list_reported_changes(redacted)):
+        if (original := get_original(reported)) != reported:
+            real[index] = make_resource_change(original, masked[index].notes)
+
     changes = tuple(
         ChangeValues(
             change.name,
@@ -192,7 +204,7 @@ def _make_unmasked(plan: ParsedPlan, redacted: ParsedPlan, secrets: frozenset[st
             change.after or [],
             fields=change.fields,
         )
-        for change in _make_resource_changes(redacted, pair_with_originals(plan, redacted))
+        for change in real
     )
     sides = _make_policy_sides(plan)
     return Unmasked(sides.current, sides.proposed, changes, secrets)
@@ -231,25 +243,15 @@ def list_reported_changes(redacted: ParsedPlan) -> list[Change]:
     return [*resources, *outputs]
 
 
-def _make_resource_changes(
-    redacted: ParsedPlan, get_original: Callable[[Change], Change] = lambda change: change
-) -> Iterator[ResourceChange]:
-    """Yield the changed resources, then outputs, deferred changes and provider actions.
-
-    Args:
-        redacted: Determines which changes are listed, their order and their notes.
-        get_original: Returns the change to take the values from. By default they stay masked.
-    """
-    for masked in list_reported_changes(redacted):
-        change = get_original(masked)
-        notes = list_change_notes(masked)
-        if masked.mode == "output":
-            action = f"output {escape_text('+'.join(masked.actions))}"
+def _make_resource_changes(redacted: ParsedPlan) -> Iterator[ResourceChange]:
+    """Yield the changed resources, then outputs, deferred changes and provider actions."""
+    for change in list_reported_changes(redacted):
+        notes = list_change_notes(change)
+        if change.mode == "output":
+            action = f"output {escape_text('+'.join(change.actions))}"
             yield make_resource_change(change, (action, *notes))
         else:
-            # Only reports read `plan_text`, so don't format it for the input of rules.
-            text = format_update(masked) if change is masked else ""
-            yield replace(make_resource_change(change, notes), plan_text=text)
+            yield replace(make_resource_change(change, notes), plan_text=format_update(change))
 
     yield from map(_make_deferred_change, redacted.deferred)
     yield from map(_make_provider_action_change, redacted.action_invocations)
