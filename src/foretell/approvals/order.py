@@ -23,7 +23,7 @@ from msgspec import field
 from foretell.approvals.schedule import Graph, extend_order, list_reachable, merge_graphs
 from foretell.frozen import Frozen
 from foretell.model.inputs.apply_order import EnvironmentOrder, OrderEntry, OrderSettings
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.names import DEFAULT_WORKSPACE
 from foretell.text.paths import find_reachable
 
 

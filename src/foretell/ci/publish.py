@@ -49,9 +49,8 @@ from foretell.report.markdown.next_steps import explain_why_no_override_helps
 from foretell.secrets.masking import Secrets, mask_credentials
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.clock import SystemClock
-from foretell.system.settings import Settings, make_agent_settings
+from foretell.system.settings import FORGE_TOKEN_VARIABLES, Settings, make_agent_settings
 from foretell.terraform.cli_agent.settings import TerraformSettings
-from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
 
 if TYPE_CHECKING:
     from foretell.approvals.conversation import Conversation

@@ -7,6 +7,7 @@ them, `versions/` chooses the executable, and `terragrunt/` prepares Terragrunt'
 
 These packages share the modules in this directory. The main ones are:
 
+    names          The names of its files, which discovery needs too.
     stack          The files that a root module reads, and their clean copy. `stack_search`
                    finds them.
     working_directory

@@ -25,7 +25,8 @@ from foretell.terraform.graph.hcp import (
 )
 from foretell.terraform.graph.interface import StackInputs, read_declared_backend
 from foretell.terraform.installation import get_data_dir, read_backend
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
+from foretell.terraform.names import DEFAULT_WORKSPACE
+from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.stack import read_module_files
 from foretell.terraform.terragrunt.copy import UnitCopy
 from foretell.terraform.terragrunt.wrapper import may_use_hcp

@@ -16,12 +16,12 @@ from typing import Final
 from foretell.errors import AgentRejected
 from foretell.model.digest import digest
 from foretell.system.tree import is_inside_any
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.outputs import list_saved_outputs
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StackSetup, StateBackend
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, DATA_DIR, DEFAULT_WORKSPACE
+from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.stack_result import ReadOutput
-from foretell.terraform.stack import DATA_DIR, digest_directory
+from foretell.terraform.stack import digest_directory
 from foretell.text.decoding import decode_for_search
 
 LOCK_FILE: Final = ".terraform.lock.hcl"

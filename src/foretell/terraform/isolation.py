@@ -34,10 +34,6 @@ from foretell.system.isolation.process import Limits, ProcessError, run
 from foretell.system.isolation.scratch import list_scratch_directories
 from foretell.system.tree import is_inside_any
 
-FORGE_TOKEN_VARIABLES: Final = frozenset(
-    {"GITHUB_TOKEN", "GH_TOKEN", "GITEA_TOKEN", "FORGEJO_TOKEN", "GITLAB_TOKEN"}
-    | {"CI_JOB_TOKEN", "CI_REPOSITORY_URL"}
-)
 NOT_ISOLATED: Final = (
     "this machine can't isolate Terraform, because it doesn't allow Linux user namespaces. Code in "
     "the configuration can read the plan key, and all other secrets of this user"

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.system.tree import is_empty_directory
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
 from foretell.terraform.graph.expressions import UNKNOWN, may_be_equal
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
 from foretell.terraform.prepared import make_missing_error
 from foretell.terraform.stack import GIT_CRYPT_HEADER, Stack, make_encryption_error
 from foretell.text.lfs import POINTER_START

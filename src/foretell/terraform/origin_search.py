@@ -9,7 +9,7 @@ from typing import Any, Final
 from foretell.frozen import Frozen, replace
 from foretell.system.git.local import LocalRepository
 from foretell.system.isolation.scratch import make_tool_tmp_dir
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
 from foretell.terraform.plan.origins import SecretOrigins
 from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.unmarked import find_possible_credentials

@@ -26,18 +26,14 @@ from foretell.model.digest import digest
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.reads import Reads
 from foretell.system.tree import is_inside_any, link_tree, safe_join
-from foretell.terraform.graph.configuration import (
-    CONFIGURATION_SUFFIXES,
-    have_same_backend,
-    parse_module,
-)
+from foretell.terraform.graph.configuration import have_same_backend, parse_module
 from foretell.terraform.graph.syntax import HclBlock, convert_to_native, get_text, parse_file
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, is_generated
 from foretell.terraform.stack import (
     HCL_SUFFIXES,
     PreparedFile,
     Stack,
     digest_entry,
-    is_generated,
     list_unused_var_files,
 )
 from foretell.text.globs import compile_path_pattern, has_wildcard, matches_any

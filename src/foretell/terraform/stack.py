@@ -20,25 +20,16 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.system.reads import resolve_path
 from foretell.system.tree import copy_entries, list_entries, safe_join
-from foretell.terraform.graph.configuration import (
-    AUTO_VAR_FILE,
-    CONFIGURATION_SUFFIXES,
-    VAR_FILE_SUFFIXES,
-    read_values,
-)
+from foretell.terraform.graph.configuration import read_values
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.own_sources import OwnSource
 from foretell.terraform.graph.syntax import MAX_DEPTH, is_too_deep
 from foretell.terraform.graph.units import Unit
+from foretell.terraform.names import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
 from foretell.terraform.plan.approval import Scope, make_file_scope
 from foretell.text.decoding import decode_for_search, is_utf16
 from foretell.text.paths import join, list_parents
 
-DATA_DIR: Final = ".terraform"
-UNIT_CACHE: Final = ".terragrunt-cache"
-_GENERATED: Final = re.compile(
-    r"terraform\.tfstate(?:\.backup|\.d)?|errored\.tfstate|\.terraform\.tfstate\.lock\.info"
-)
 HCL_SUFFIXES: Final = (*CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, ".hcl", ".hcl.json")
 GIT_CRYPT_HEADER: Final = b"\0GITCRYPT\0"
 _MAX_SEARCHED_BYTES: Final = 16 * 1024**2
@@ -209,11 +200,6 @@ def read_module_files(tree: Path, directory: str, suffixes: Sequence[str] = ()) 
         for file in files
         if os.path.isfile(file) and file.resolve().is_relative_to(tree.resolve())
     }
-
-
-def is_generated(name: str) -> bool:
-    """Return whether a root module's entry is Terraform's own: its data directory or a state."""
-    return name in (DATA_DIR, UNIT_CACHE) or bool(_GENERATED.fullmatch(name))
 
 
 def find_version_files(tree: Path, module: str) -> Iterator[str]:

@@ -26,25 +26,26 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_directory, safe_join
-from foretell.terraform.graph.configuration import (
-    AUTO_VAR_FILE,
-    CONFIGURATION_SUFFIXES,
-    marks_root_module,
-)
 from foretell.terraform.graph.expressions import UNKNOWN, is_known, may_be_equal
 from foretell.terraform.graph.own_sources import OwnSource
 from foretell.terraform.graph.paths import ModulePaths
-from foretell.terraform.graph.units import UNIT_FILES, Unit, read_unit
-from foretell.terraform.stack import (
+from foretell.terraform.graph.units import Unit, read_unit
+from foretell.terraform.names import (
+    AUTO_VAR_FILE,
+    CONFIGURATION_SUFFIXES,
     DATA_DIR,
+    UNIT_CACHE,
+    UNIT_FILES,
+    is_generated,
+    marks_root_module,
+)
+from foretell.terraform.stack import (
     DIRECTORY_DIGEST,
     HCL_SUFFIXES,
-    UNIT_CACHE,
     DiskTree,
     Stack,
     digest_entry,
     find_version_files,
-    is_generated,
     require_file,
 )
 from foretell.text.paths import join, list_parents

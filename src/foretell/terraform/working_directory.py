@@ -18,11 +18,11 @@ from typing import Any
 from foretell.frozen import Frozen, replace
 from foretell.system.isolation.confinement import Confinement
 from foretell.terraform.driver import RootModule
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.own_sources import OwnSource
 from foretell.terraform.hcl import format_backend_config
 from foretell.terraform.history import copy_history
-from foretell.terraform.stack import DATA_DIR, Stack
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, DATA_DIR
+from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
 from foretell.text.decoding import decode_for_search
 

@@ -20,7 +20,7 @@ from foretell.approvals.by_hash.source import ApplySource, open_source
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.secrets.common_values import MIN_SECRET_LENGTH
-from foretell.system.settings import PREFIX, Settings
+from foretell.system.settings import FORGE_TOKEN_VARIABLES, PREFIX, Settings
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import find_work_tree, make_private_directory
 from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
@@ -29,8 +29,9 @@ from foretell.terraform.execution.apply_inputs import ApplyInputs
 from foretell.terraform.execution.by_hash import DirectoryHash, HashApproval, StackHash
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.fingerprints import load_fingerprint
-from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES, can_isolate
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
+from foretell.terraform.isolation import can_isolate
+from foretell.terraform.names import DEFAULT_WORKSPACE
+from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.autoinclude import require_autoincludes

@@ -37,7 +37,8 @@ from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, safe_join
 from foretell.terraform.cli_agent.agent import TerraformAgent
 from foretell.terraform.cli_agent.config import TerraformConfig
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
+from foretell.terraform.names import DEFAULT_WORKSPACE
+from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.stack import Stack
 
 

@@ -29,10 +29,10 @@ from foretell.system.git import Checkouts
 from foretell.system.settings import Settings
 from foretell.system.tree import find_work_tree, is_inside_any
 from foretell.terraform.cli_agent.config import INPUT_PREFIX
-from foretell.terraform.graph.units import UNIT_FILES
+from foretell.terraform.names import DATA_DIR, UNIT_FILES, is_generated
 from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.prepared import JobFiles
-from foretell.terraform.stack import DATA_DIR, Stack, is_generated
+from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
 from foretell.terraform.versions.needs import read_covered_pin
 from foretell.text.paths import join

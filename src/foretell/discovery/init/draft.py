@@ -38,11 +38,11 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import CHART_URL, DiscoveryModel, is_chart_url
-from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.ci_scripts.ci_commands import list_helm_commands
 from foretell.kubernetes.ci_scripts.command_parser import UNKNOWN_TEXT, HelmCommand
 from foretell.kubernetes.helm.value_uses import ChartTemplates
 from foretell.kubernetes.helm.values import merge_values, parse_single_map
+from foretell.kubernetes.sources.argo_signs import MANIFEST_SUFFIXES
 from foretell.kubernetes.sources.files.both_revisions import BASE, RepositoryFiles, is_within
 from foretell.kubernetes.sources.set_values import is_named_like_switch
 from foretell.model.inputs.secret_reference import read_secret_reference

@@ -27,7 +27,7 @@ from foretell.discovery.scan.references import (
     find_values,
 )
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
+from foretell.kubernetes.sources.argo_signs import MANIFEST_SUFFIXES
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.text.paths import join, list_parents
 from foretell.text.urls import Url

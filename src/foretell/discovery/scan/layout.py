@@ -32,7 +32,7 @@ from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionIndex
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.model.inputs.inventory import CLUSTER_LABEL
-from foretell.terraform.graph.configuration import marks_root_module
+from foretell.terraform.names import marks_root_module
 from foretell.text.paths import is_yaml_name, join, list_parents
 
 _YAML = (".yaml", ".yml")

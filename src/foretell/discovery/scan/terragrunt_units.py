@@ -15,8 +15,8 @@ import msgspec
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionTree
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
-from foretell.terraform.graph.units import UNIT_FILE, UNIT_FILES, Unit, read_unit
+from foretell.terraform.graph.units import Unit, read_unit
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, UNIT_FILE, UNIT_FILES
 from foretell.text.decoding import decode_for_search
 from foretell.text.paths import join
 

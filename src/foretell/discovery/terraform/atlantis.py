@@ -34,9 +34,7 @@ from foretell.errors import InvalidRequest, NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files.both_revisions import RevisionTree
 from foretell.model.inputs.secret_reference import read_secret_reference
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
-from foretell.terraform.graph.units import UNIT_FILES
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, DEFAULT_WORKSPACE, UNIT_FILES
 from foretell.text.globs import Dialect, has_wildcard, matches_glob
 from foretell.text.nested import find_strings, get_field, get_maps
 from foretell.text.paths import join

@@ -16,7 +16,7 @@ from foretell.discovery.terraform.guesses import VariantGuesser
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files.both_revisions import BASE, RevisionIndex
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.names import DEFAULT_WORKSPACE
 from foretell.text.stages import rank_stage
 from foretell.text.wording import join_names
 

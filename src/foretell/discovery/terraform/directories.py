@@ -13,9 +13,7 @@ from functools import cached_property
 from foretell.discovery.names import PathNames, read_stack_names, read_unit_names
 from foretell.discovery.scan.layout import RepositoryLayout, is_skipped_for_terraform
 from foretell.kubernetes.sources.files.both_revisions import RevisionIndex
-from foretell.terraform.graph.configuration import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES
-from foretell.terraform.graph.units import UNIT_FILES
-from foretell.terraform.stack import is_generated
+from foretell.terraform.names import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES, UNIT_FILES, is_generated
 from foretell.text.paths import find_reachable, join
 
 # `source = "../lib"` and `backend "s3" {`, in HCL or JSON.

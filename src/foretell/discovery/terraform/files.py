@@ -22,11 +22,7 @@ from foretell.discovery.names import is_stage, read_stack_names
 from foretell.discovery.scan.layout import is_skipped_for_terraform
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
-from foretell.terraform.graph.configuration import (
-    AUTO_VAR_FILE,
-    CONFIGURATION_SUFFIXES,
-    VAR_FILE_SUFFIXES,
-)
+from foretell.terraform.names import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
 from foretell.text.paths import list_parents
 
 # `prod.hcl` or `backend/prod.conf`. The bound limits backtracking on untrusted paths.

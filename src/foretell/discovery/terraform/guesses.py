@@ -21,7 +21,7 @@ from foretell.discovery.terraform.variants import STATE_OPTIONS, StackVariant
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files.both_revisions import RevisionIndex
 from foretell.terraform.graph.workspaces import WorkspaceUse, find_workspace_use
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.names import DEFAULT_WORKSPACE
 from foretell.text.globs import matches_any
 from foretell.text.wording import join_names
 

@@ -38,7 +38,7 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.template import render_in_process
 from foretell.model.inputs.config_merge import merge_config
 from foretell.model.inputs.secret_reference import find_secret_references
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
+from foretell.terraform.names import CONFIGURATION_SUFFIXES
 from foretell.text.globs import has_wildcard, matches_any
 from foretell.text.paths import join
 from foretell.text.wording import join_names

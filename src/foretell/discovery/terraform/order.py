@@ -22,10 +22,9 @@ from foretell.inventory.load import LoadedInventory
 from foretell.kubernetes.sources.files.both_revisions import RevisionTree, open_checkouts
 from foretell.model.inputs.apply_order import EnvironmentOrder, OrderEntry, OrderSettings
 from foretell.model.inputs.inventory import Environment
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.expressions import Evaluator, is_known
 from foretell.terraform.graph.syntax import parse_file
-from foretell.terraform.graph.units import UNIT_FILES
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, UNIT_FILES
 from foretell.text.paths import join, list_parents
 from foretell.text.wording import shorten
 

@@ -11,7 +11,7 @@ from typing import Literal
 
 from foretell.discovery.names import PathNames
 from foretell.frozen import Frozen, replace
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.names import DEFAULT_WORKSPACE
 
 OptionName = Literal["workspace", "varFiles", "vars", "backendFiles", "backendConfig"]
 

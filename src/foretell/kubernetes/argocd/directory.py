@@ -12,6 +12,7 @@ from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRen
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
+from foretell.kubernetes.sources.argo_signs import MANIFEST_SUFFIXES
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
@@ -23,8 +24,6 @@ from foretell.text.decoding import decode_for_search
 from foretell.text.globs import Dialect, matches_glob
 from foretell.text.yaml import load_plain_documents
 
-MANIFEST_SUFFIXES = (".yaml", ".yml", ".json", ".jsonnet")
-"""The files that Argo CD reads from a directory. Flux reads a subset of them."""
 _SKIP_MARKER = "+argocd:skip-file-rendering"
 _MANIFEST_KEYS = ("apiVersion:", "kind:", "metadata:")
 _MAY_SPELL_KIND = re.compile(r"kind|[\\!]")

@@ -12,9 +12,9 @@ from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.application_sets.clusters import LOCAL_CLUSTER
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.deployers.releases import DeployerRules, ResourceFilter
+from foretell.kubernetes.sources.argo_signs import LOCAL_CLUSTER
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.sides import Sides
 from foretell.text.globs import Dialect, matches_glob
@@ -24,10 +24,6 @@ from foretell.text.yaml import load_documents
 _KEYS = ("resource.exclusions", "resource.inclusions")
 _SETTING = re.compile(rb"(?m)^( *+).*?resource\.(?:ex|in)clusions.*+(?>\n(?:\1[ -].*+)?)*+")
 """Matches the setting's line, and those below it that are indented further."""
-
-
-def is_settings_map(manifest: RenderedObject) -> bool:
-    return (manifest.kind, manifest.name) == ("ConfigMap", "argocd-cm")
 
 
 def add_exclusions(

@@ -20,7 +20,7 @@ these fields of each deployer's `ReleaseObjects`, each with a reason for the rep
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd.exclusions import add_exclusions, is_settings_map
+from foretell.kubernetes.argocd.exclusions import add_exclusions
 from foretell.kubernetes.deployers.changes import DeployerChange, pair_deployers
 from foretell.kubernetes.deployers.chart_versions import ChartVersion
 from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
@@ -34,6 +34,7 @@ from foretell.kubernetes.source_agents.changed_objects import (
 )
 from foretell.kubernetes.source_agents.incomparable import find_unfollowed
 from foretell.kubernetes.source_agents.pairs import DeployerKey, Render, SourcePairs, list_objects
+from foretell.kubernetes.sources.argo_signs import is_settings_map
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RemoteChart

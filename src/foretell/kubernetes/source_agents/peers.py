@@ -33,7 +33,6 @@ from typing import NamedTuple
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.argocd.application_sets.clusters import may_use_clusters
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.inputs import InputFinder
@@ -57,6 +56,7 @@ from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.source_agents.walk.cluster_facts import ClusterFacts
 from foretell.kubernetes.source_agents.walk.loop import Walk, walk_sources
 from foretell.kubernetes.source_agents.walk.state import WalkRequest
+from foretell.kubernetes.sources.argo_signs import may_use_clusters
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.sides import Sides

@@ -5,10 +5,11 @@ lists the settings. `read.py` loads them.
 """
 
 from foretell.system.settings.agents import make_agent_settings, make_settings, make_settings_model
-from foretell.system.settings.read import PREFIX, read_settings
+from foretell.system.settings.read import FORGE_TOKEN_VARIABLES, PREFIX, read_settings
 from foretell.system.settings.schema import GITHUB_ISSUER, GroupGrant, OidcGrant, Settings
 
 __all__ = [
+    "FORGE_TOKEN_VARIABLES",
     "GITHUB_ISSUER",
     "PREFIX",
     "GroupGrant",

@@ -20,6 +20,10 @@ from foretell.text.yaml import YamlLimits, load_documents
 _log = logging.getLogger(__name__)
 
 PREFIX: Final = "FORETELL_"
+FORGE_TOKEN_VARIABLES: Final = frozenset(
+    {"GITHUB_TOKEN", "GH_TOKEN", "GITEA_TOKEN", "FORGEJO_TOKEN", "GITLAB_TOKEN"}
+    | {"CI_JOB_TOKEN", "CI_REPOSITORY_URL"}
+)
 _OTHER_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment", "limit_factor")
 """`FORETELL_` variables that other modules read themselves."""
 _MIN_SIMILARITY: Final = 65

@@ -51,6 +51,7 @@ from foretell.terraform.installation import (
     read_lineage,
     read_previous_outputs,
 )
+from foretell.terraform.names import DATA_DIR
 from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.messages import mask_message
 from foretell.terraform.plan.origins import NO_ORIGINS, SecretOrigins
@@ -58,7 +59,7 @@ from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import StackRun
-from foretell.terraform.stack import DATA_DIR, read_module_files
+from foretell.terraform.stack import read_module_files
 from foretell.terraform.stand_ins.watch import StandInWatcher
 from foretell.terraform.terragrunt.copy import UnitTools, reject_removed_options
 from foretell.terraform.versions.needs import VersionNeeds

@@ -17,16 +17,12 @@ from foretell.system.git.changes import list_ignored
 from foretell.terraform.cli_agent.commands import is_reserved_variable
 from foretell.terraform.cli_agent.config import INPUT_PREFIX, TerraformConfig
 from foretell.terraform.cli_agent.job_files import find_checkout
-from foretell.terraform.graph.configuration import (
-    CONFIGURATION_SUFFIXES,
-    VAR_FILE_SUFFIXES,
-    parse_module,
-    read_values,
-)
+from foretell.terraform.graph.configuration import parse_module, read_values
 from foretell.terraform.graph.expressions import UNKNOWN, may_be_equal
 from foretell.terraform.graph.workspaces import find_workspace_use
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES, is_generated
 from foretell.terraform.prepared import OPTION
-from foretell.terraform.stack import Stack, is_generated
+from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.wrapper import ENCRYPTION_VARIABLE
 from foretell.text.paths import list_parents
 from foretell.text.wording import join_names

@@ -26,6 +26,7 @@ from foretell.secrets.names import DEFAULT_NAMES, SecretNames, get_name_patterns
 from foretell.secrets.readable import looks_non_secret
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.git.versions import VersionFiles
+from foretell.system.settings import FORGE_TOKEN_VARIABLES
 from foretell.system.target_secrets import add_target_secrets
 from foretell.terraform.cli_agent.config import (
     CONFIG,
@@ -39,7 +40,6 @@ from foretell.terraform.cli_agent.job_files import (
     find_job_files,
 )
 from foretell.terraform.cli_agent.settings import TerraformSettings
-from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
 from foretell.terraform.plan_key import check_key
 from foretell.terraform.prepared import JobFiles
 from foretell.terraform.repositories import Repositories, RepositoryLocation

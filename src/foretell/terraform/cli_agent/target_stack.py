@@ -25,7 +25,7 @@ from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.cli_agent.config import INPUT_PREFIX, TerraformConfig
 from foretell.terraform.cli_agent.preflight import list_job_variables, run_preflight_checks
 from foretell.terraform.cli_agent.side import Omit, PreparedSide, check_out_stack, prepare_side
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES, parse_module
+from foretell.terraform.graph.configuration import parse_module
 from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known
 from foretell.terraform.graph.interface import StackInputs, StackInterface
 from foretell.terraform.graph.interface import read_interface as read_module_interface
@@ -38,7 +38,7 @@ from foretell.terraform.graph.states import (
 )
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.missing_content import require_content
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, DEFAULT_WORKSPACE
 from foretell.terraform.prepared import may_prepare_backend
 from foretell.terraform.stack import Stack, digest_entry, list_unused_var_files
 from foretell.terraform.versions.needs import list_changed_pin_files

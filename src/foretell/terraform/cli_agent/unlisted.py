@@ -31,13 +31,18 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.sides import Sides
 from foretell.system.tree import list_entries
 from foretell.terraform.cli_agent.target_stack import StateUser, TargetStack, read_interface
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES, parse_module
+from foretell.terraform.graph.configuration import parse_module
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.interface import StackInputs
 from foretell.terraform.graph.states import may_take_over
-from foretell.terraform.graph.units import UNIT_FILES, Unit, read_unit
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
-from foretell.terraform.stack import DiskTree, Stack, is_generated, read_module_files
+from foretell.terraform.graph.units import Unit, read_unit
+from foretell.terraform.names import (
+    CONFIGURATION_SUFFIXES,
+    DEFAULT_WORKSPACE,
+    UNIT_FILES,
+    is_generated,
+)
+from foretell.terraform.stack import DiskTree, Stack, read_module_files
 
 _ROOT_FILES: Final = (*UNIT_FILES, "terraform.tfstate", "terraform.tfstate.d")
 _MAY_HAVE_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:"\s*+:|\s*+(?:"?\w++"?\s*+)?\{)')

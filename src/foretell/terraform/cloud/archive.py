@@ -27,8 +27,8 @@ from foretell.system.memory_cache import ContentCache
 from foretell.system.tree import safe_join
 from foretell.terraform.cloud.terraformignore import IGNORE_FILE
 from foretell.terraform.cloud.upload_files import list_upload_files
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.missing_content import require_content
+from foretell.terraform.names import CONFIGURATION_SUFFIXES
 from foretell.terraform.stack import digest_entry
 from foretell.terraform.stack_search import read_stack
 

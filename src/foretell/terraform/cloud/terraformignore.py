@@ -21,7 +21,7 @@ from typing import Final
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, VAR_FILE_SUFFIXES
 from foretell.text.patterns import make_matcher
 
 IGNORE_FILE: Final = ".terraformignore"

@@ -33,7 +33,7 @@ from foretell.terraform.execution.operations import (
     run_operation,
 )
 from foretell.terraform.execution.result import ErrorKind, Image, RunResult, make_result
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
+from foretell.terraform.names import CONFIGURATION_SUFFIXES
 from foretell.terraform.plan.plan import list_child_objects
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan_key import read_key_file

@@ -20,7 +20,8 @@ from foretell.terraform.execution.result import ErrorKind
 from foretell.terraform.graph.hcp import HCP_BACKENDS, locate_hcp_state
 from foretell.terraform.installation import find_workspace, get_data_dir, read_backend
 from foretell.terraform.isolation import create_state_directory
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND, StateBackend
+from foretell.terraform.names import DEFAULT_WORKSPACE
+from foretell.terraform.plan.approval import LOCAL_BACKEND, StateBackend
 
 NO_STATE: Final = "no state"
 """The `RunError.step` for a stack that Foretell only guessed, and that has no state."""

@@ -11,25 +11,10 @@ from typing import Any, Final
 from foretell.frozen import Frozen, replace
 from foretell.terraform.graph.expressions import Evaluator, convert_to_text, is_known
 from foretell.terraform.graph.syntax import HclBlock, convert_to_native, parse_file
+from foretell.terraform.names import CONFIGURATION_SUFFIXES
 
-CONFIGURATION_SUFFIXES: Final = (".tf", ".tf.json", ".tofu", ".tofu.json")
-"""The suffixes of Terraform's configuration files."""
-VAR_FILE_SUFFIXES: Final = (".tfvars", ".tfvars.json")
-AUTO_VAR_FILE: Final = re.compile(r"(?:^terraform|\.auto)\.tfvars(?:\.json)?$")
-"""The names of the variables files that Terraform loads without `-var-file`."""
 LOCAL_SOURCE_PREFIXES: Final = ("./", "../")
 """A module's `source` is a directory only if it starts like this."""
-_ROOT_MODULE_BLOCK: Final = re.compile(
-    r'(?m)^[^#/\n]{0,80}?\b(?:backend|provider) ++"?[\w-]++"? *+\{'  # native, not in a comment
-    r'|"(?:backend|provider)" *+: *+[{\[]'  # JSON
-)
-_NESTED_BLOCK: Final = r"\{(?>[^{}]++|\{(?>[^{}]++|\{[^{}]*+\})*+\})*+\}"
-"""A pair of braces, with up to two more levels inside."""
-_CLOUD_BLOCK: Final = re.compile(
-    rf"(?m)^[ \t]*+terraform *+\{{(?:[^{{}}]|{_NESTED_BLOCK})*?^[ \t]*+cloud *+\{{"  # native
-    r'|"cloud" *+: *+[{\[]'  # JSON
-)
-"""Only counts inside of `terraform { … }`, because resources have blocks named `cloud` too."""
 _OVERRIDE_FILE: Final = re.compile(r"(?:^|_)override\.(?:tf|tofu)(?:\.json)?$")
 
 type DirectoryReader = Callable[[str], Mapping[str, str]]
@@ -102,22 +87,6 @@ def _merge_blocks(files: Iterable[HclBlock]) -> dict[tuple[str, ...], HclBlock]:
             else:
                 merged[key] = block
     return merged
-
-
-def marks_root_module(path: str, read: Callable[[str], str | None]) -> bool:
-    r"""Return whether a file has a `backend`, `cloud` or `provider` block, as root modules do.
-
-    >>> marks_root_module("main.tf", lambda path: 'terraform { backend "s3" {} }')
-    True
-    >>> marks_root_module("main.tf", lambda path: '# provider "aws" {}')
-    False
-    >>> marks_root_module("main.tf", lambda path: 'terraform {}\nresource "a" "b" {\ncloud {}\n}')
-    False
-    """
-    if not path.endswith(CONFIGURATION_SUFFIXES):
-        return False
-    text = read(path) or ""
-    return bool(_ROOT_MODULE_BLOCK.search(text) or _CLOUD_BLOCK.search(text))
 
 
 def read_values(name: str, text: str) -> dict[str, Any] | None:

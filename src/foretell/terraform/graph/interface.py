@@ -24,7 +24,6 @@ import msgspec
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.terraform.graph.configuration import (
-    AUTO_VAR_FILE,
     LOCAL_SOURCE_PREFIXES,
     DirectoryReader,
     ParsedModule,
@@ -43,7 +42,8 @@ from foretell.terraform.graph.expressions import (
 from foretell.terraform.graph.hcp import CLOUD_BACKEND, HcpWorkspace, locate_hcp_state
 from foretell.terraform.graph.states import flatten_settings, make_address, make_tree_path
 from foretell.terraform.graph.syntax import HclBlock, get_text
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND, StateBackend
+from foretell.terraform.names import AUTO_VAR_FILE, DEFAULT_WORKSPACE
+from foretell.terraform.plan.approval import LOCAL_BACKEND, StateBackend
 from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.text.paths import join
 

@@ -30,7 +30,8 @@ from foretell.terraform.graph.expressions import (
 from foretell.terraform.graph.hcp import HCP_BACKENDS, find_hcp_workspace
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_expression
 from foretell.terraform.hcl import format_literal
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND, StateBackend
+from foretell.terraform.names import DEFAULT_WORKSPACE
+from foretell.terraform.plan.approval import LOCAL_BACKEND, StateBackend
 from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.text.nested import find_scalars
 

@@ -15,7 +15,6 @@ from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, is_known
 from foretell.terraform.graph.syntax import HclBlock, get_text, list_children, parse_file
 from foretell.text.nested import find_strings
 
-CONFIG_FILE: Final = "terragrunt.hcl"
 AUTOINCLUDE_FILE: Final = "terragrunt.autoinclude.hcl"
 """Since version 1.1, Terragrunt merges this file over each config beside it."""
 MAX_CONFIGS: Final = 200

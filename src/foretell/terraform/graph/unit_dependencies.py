@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 from foretell.terraform.graph.expressions import UNKNOWN, is_known
 from foretell.terraform.graph.states import merge_output_names
 from foretell.terraform.graph.syntax import HclBlock, get_text, remove_comment_lines
-from foretell.terraform.graph.unit_configs import CONFIG_FILE, MAX_CONFIGS, UnitConfig
+from foretell.terraform.graph.unit_configs import MAX_CONFIGS, UnitConfig
 from foretell.terraform.graph.unit_paths import UnitPathResolver
+from foretell.terraform.names import UNIT_FILE
 from foretell.text.nested import find_strings
 
 _DEPENDENCY_USE: Final = re.compile(
@@ -83,9 +84,7 @@ def _list_paths(config: UnitConfig, block: HclBlock) -> set[str]:
 
 
 def _list_directories(config: UnitConfig, paths: Set[str], resolver: UnitPathResolver) -> list[str]:
-    files = [
-        path if path.endswith(CONFIG_FILE) else f"{path}/{CONFIG_FILE}" for path in sorted(paths)
-    ]
+    files = [path if path.endswith(UNIT_FILE) else f"{path}/{UNIT_FILE}" for path in sorted(paths)]
     return [posixpath.dirname(file) for file in resolver.resolve(config.directory, files)]
 
 

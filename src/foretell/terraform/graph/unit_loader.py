@@ -34,12 +34,12 @@ from foretell.terraform.graph.syntax import HclBlock, collect_locals
 from foretell.terraform.graph.unit_calls import search_calls, uses_values
 from foretell.terraform.graph.unit_configs import (
     AUTOINCLUDE_FILE,
-    CONFIG_FILE,
     MAX_CONFIGS,
     UnitConfig,
     parse_config,
 )
 from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver
+from foretell.terraform.names import UNIT_FILE
 from foretell.text.paths import join, list_parents
 from foretell.text.yaml.reading import load_documents
 
@@ -137,7 +137,7 @@ class UnitConfigLoader:
         self._load_includes(config, includes)
 
         self._record_calls(config)
-        is_unit_file = path == join(self.unit_directory, CONFIG_FILE)
+        is_unit_file = path == join(self.unit_directory, UNIT_FILE)
         if is_unit_file and config.scope.names["values"] == UNKNOWN:
             self.reads.is_template = uses_values(text)
         return config
@@ -244,7 +244,7 @@ class UnitConfigLoader:
         }
 
     def _find_in_parents(
-        self, directory: str, name: str = CONFIG_FILE, fallback: str = UNKNOWN
+        self, directory: str, name: str = UNIT_FILE, fallback: str = UNKNOWN
     ) -> str:
         """Evaluate `find_in_parent_folders`, which finds both files and directories."""
         if not is_known(name):
@@ -276,7 +276,7 @@ class UnitConfigLoader:
     def _read_config(self, directory: str, name: str, default: Any = UNKNOWN) -> Any:
         """Evaluate `read_terragrunt_config`. A directory stands for its `terragrunt.hcl`."""
         paths = [
-            join(path, CONFIG_FILE) if any(self.tree.list_files(path)) else path
+            join(path, UNIT_FILE) if any(self.tree.list_files(path)) else path
             for path in self.resolver.resolve(directory, [name])
         ]
         # Load all candidates even if the result is unknown, so that their reads are recorded.

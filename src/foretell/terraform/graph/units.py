@@ -29,7 +29,7 @@ from foretell.terraform.graph.expressions import UNKNOWN
 from foretell.terraform.graph.own_sources import OwnSource
 from foretell.terraform.graph.states import TREE
 from foretell.terraform.graph.syntax import HclBlock, list_attributes
-from foretell.terraform.graph.unit_configs import CONFIG_FILE, MAX_CONFIGS, UnitConfig
+from foretell.terraform.graph.unit_configs import MAX_CONFIGS, UnitConfig
 from foretell.terraform.graph.unit_dependencies import read_dependencies
 from foretell.terraform.graph.unit_loader import WHOLE_REPOSITORY, UnitConfigLoader
 from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver, find_paths_in_text
@@ -46,12 +46,9 @@ from foretell.terraform.graph.unit_settings import (
     read_source,
     select_local_sources,
 )
+from foretell.terraform.names import STACK_FILE, UNIT_FILE, UNIT_FILES
 from foretell.text.paths import join, list_parents
 
-UNIT_FILE: Final = CONFIG_FILE
-_STACK_FILE: Final = "terragrunt.stack.hcl"
-UNIT_FILES: Final = (UNIT_FILE, _STACK_FILE, "terragrunt.hcl.json")
-"""The files that make a directory a unit. Foretell can only plan a unit with just the first."""
 _MAX_GENERATED_UNITS: Final = 1000
 
 
@@ -326,7 +323,7 @@ def _list_copies(stack: UnitConfig, resolver: UnitPathResolver) -> Iterator[tupl
         parent = stack.directory if is_beside else join(stack.directory, ".terragrunt-stack")
         path = str(stack.scope.evaluate(block.attributes.get("path"))).replace(UNKNOWN, "unknown")
 
-        name = UNIT_FILE if block.type == "unit" else _STACK_FILE
+        name = UNIT_FILE if block.type == "unit" else STACK_FILE
         sources = select_local_sources(stack.list_strings(block.attributes.get("source")))
         for template in resolver.resolve(posixpath.dirname(stack.path), sources):
             yield join(template, name), join(parent, path)

@@ -12,14 +12,10 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from foretell.frozen import Frozen
-from foretell.terraform.graph.configuration import (
-    AUTO_VAR_FILE,
-    ParsedModule,
-    parse_module,
-    read_values,
-)
+from foretell.terraform.graph.configuration import ParsedModule, parse_module, read_values
 from foretell.terraform.graph.expressions import Evaluator
 from foretell.terraform.graph.syntax import get_text, list_attributes, remove_comment_lines
+from foretell.terraform.names import AUTO_VAR_FILE
 
 _WORKSPACE: Final = r"\b(?:terraform|tofu)\.workspace\b"
 _ALIAS: Final = re.compile(rf'(?>lower\(|replace\(|"\$\{{)*+{_WORKSPACE}(?>, *+"[_-]"|[)}}"])*+')

@@ -22,10 +22,10 @@ from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.model.digest import derive_key, digest
+from foretell.terraform.names import DEFAULT_WORKSPACE
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.plan import ParsedPlan, list_prior_resources
 
-DEFAULT_WORKSPACE: Final = "default"
 LOCAL_BACKEND: Final = "local"
 LINEAGE: Final = "lineage of the state"
 """The name of the scope's entry for the unique id that Terraform gives to a new state."""

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 
-from foretell.terraform.graph.units import UNIT_FILE
+from foretell.terraform.names import UNIT_FILE
 from foretell.terraform.stack import Stack
 from foretell.text.paths import join, list_parents
 from foretell.text.wording import join_names

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from foretell.system.reads import resolve_path
-from foretell.terraform.stack import is_generated
+from foretell.terraform.names import is_generated
 
 _STATE_SUFFIXES: Final = (".tfstate", ".tfstate.backup")
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from foretell.system.tree import join_without_links
 from foretell.terraform.installation import LOCK_FILE
-from foretell.terraform.stack import DATA_DIR, UNIT_CACHE
+from foretell.terraform.names import DATA_DIR, UNIT_CACHE
 
 _READ_PERMISSIONS: Final = stat.S_IRUSR | stat.S_IRGRP | stat.S_IROTH
 

@@ -28,9 +28,9 @@ from foretell.system.cancellation import run_to_completion
 from foretell.system.isolation.landlock import OpenedFiles
 from foretell.system.reads import Reads
 from foretell.system.tree import list_entries
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.installation import list_module_directories
-from foretell.terraform.stack import UNIT_CACHE, Stack, read_module_files
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, UNIT_CACHE
+from foretell.terraform.stack import Stack, read_module_files
 from foretell.terraform.stand_ins.advice import describe_opened_files, find_named_paths
 from foretell.terraform.stand_ins.detection import may_run_tools
 from foretell.terraform.stand_ins.files import create_stand_ins

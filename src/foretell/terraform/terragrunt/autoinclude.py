@@ -13,7 +13,8 @@ from foretell.errors import AgentRejected
 from foretell.system.isolation.scratch import make_tool_tmp_dir
 from foretell.terraform.cli import TerraformCli, run_tool
 from foretell.terraform.graph.unit_configs import AUTOINCLUDE_FILE
-from foretell.terraform.graph.units import UNIT_FILE, Unit
+from foretell.terraform.graph.units import Unit
+from foretell.terraform.names import UNIT_FILE
 
 _MARK: Final = "merged-by-autoinclude"
 

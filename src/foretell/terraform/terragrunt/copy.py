@@ -39,17 +39,17 @@ from foretell.system.isolation.confinement import Confinement
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.driver import Terraform
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_file
 from foretell.terraform.graph.unit_configs import AUTOINCLUDE_FILE
 from foretell.terraform.graph.unit_dependencies import find_read_outputs
-from foretell.terraform.graph.units import UNIT_FILE, Unit
+from foretell.terraform.graph.units import Unit
 from foretell.terraform.installation import LOCK_FILE, list_module_directories
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, DATA_DIR, UNIT_FILE
 from foretell.terraform.plan.approval import LOCAL_BACKEND, StackSetup, StateBackend
 from foretell.terraform.plan.origins import SecretOrigins
 from foretell.terraform.plan.parse import parse
-from foretell.terraform.stack import DATA_DIR, Stack, digest_directory, read_module_files
+from foretell.terraform.stack import Stack, digest_directory, read_module_files
 from foretell.terraform.terragrunt import wrapper
 from foretell.terraform.terragrunt.secrets import EvaluatedUnit
 from foretell.text.nested import find_strings, get_map

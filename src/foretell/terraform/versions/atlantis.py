@@ -8,7 +8,7 @@ from typing import Any, Final
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen
 from foretell.terraform.graph.unit_paths import TextTree
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.names import DEFAULT_WORKSPACE
 from foretell.text.globs import Dialect, has_wildcard, matches_glob
 from foretell.text.nested import get_maps
 from foretell.text.paths import join

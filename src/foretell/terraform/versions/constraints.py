@@ -5,9 +5,9 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.expressions import Evaluator, convert_to_text, is_known
 from foretell.terraform.graph.syntax import convert_to_native, parse_file
+from foretell.terraform.names import CONFIGURATION_SUFFIXES
 
 FULL_VERSION: Final = re.compile(
     r"\d{1,9}\.\d{1,9}\.\d{1,9}(?:-(?:alpha|beta|rc|dev)[\d.-]{0,16})?", re.ASCII

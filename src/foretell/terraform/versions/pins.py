@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
 from foretell.terraform.graph.unit_paths import TextTree
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.names import DEFAULT_WORKSPACE
 from foretell.terraform.versions.atlantis import AtlantisRequest, find_atlantis_request
 from foretell.terraform.versions.pin_files import (
     ASDF_FILE,

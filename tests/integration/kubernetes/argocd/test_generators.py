@@ -9,11 +9,11 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.application_sets.clusters import (
     mark_confined_clusters,
-    may_define_cluster,
     read_clusters,
     select_clusters,
 )
 from foretell.kubernetes.argocd.application_sets.generate import generate_applications
+from foretell.kubernetes.sources.argo_signs import may_define_cluster
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
 from foretell.kubernetes.sources.reading import read_objects

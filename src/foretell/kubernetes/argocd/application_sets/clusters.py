@@ -17,29 +17,19 @@ from foretell.kubernetes.argocd.application_sets.parameters import (
     matches_selector,
     to_dns_name,
 )
+from foretell.kubernetes.sources.argo_signs import LOCAL_CLUSTER
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoCluster, DeploySpec
 from foretell.model.inputs.inventory import CLUSTER_LABEL
 from foretell.text.nested import find_maps, get_map
 
-LOCAL_CLUSTER = ArgoCluster("in-cluster", "https://kubernetes.default.svc")
 _INVENTORY_NAMESPACE = "default"
 """The `namespace` of the clusters from Foretell's config, which have no Secret."""
 _UNSET_NAMESPACE = "default"
 """The namespace of a manifest without one, which `kubectl apply -n` can put anywhere."""
 _NAMESPACE_PARAMETERS = ("application.namespaces", "applicationsetcontroller.namespaces")
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-
-
-def may_define_cluster(manifest: RenderedObject) -> bool:
-    """Check cheaply for a cluster Secret, or for an object such as its ExternalSecret."""
-    return manifest.kind.endswith("Secret") and f"{CLUSTER_LABEL}: cluster\n" in manifest.text
-
-
-def may_use_clusters(manifest: RenderedObject) -> bool:
-    """Check cheaply, without parsing, for an ApplicationSet with a `clusters` generator."""
-    return manifest.kind == "ApplicationSet" and " clusters:" in manifest.text
 
 
 def read_clusters(secrets: Sequence[RenderedObject]) -> list[ArgoCluster]:

@@ -13,7 +13,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import UNAFFECTED
-from foretell.kubernetes.argocd.application_sets.clusters import may_define_cluster, read_clusters
+from foretell.kubernetes.argocd.application_sets.clusters import read_clusters
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.findings.checks.projects import APPLICATION, PROJECT
@@ -60,6 +60,7 @@ from foretell.kubernetes.source_agents.duplicates import merge_duplicate_message
 from foretell.kubernetes.source_agents.incomparable import LeftOut
 from foretell.kubernetes.source_agents.managed_namespaces import find_managed_namespaces
 from foretell.kubernetes.source_agents.pairs import SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.sources.argo_signs import may_define_cluster
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest

@@ -20,7 +20,6 @@ from enum import Enum, auto
 
 from foretell.errors import ForetellError, MissingPath
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.application_sets.clusters import LOCAL_CLUSTER
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.source_agents.diagnostics.change import TargetChange
@@ -34,6 +33,7 @@ from foretell.kubernetes.source_agents.problem_changes import (
     list_removed_problems,
     only_repairs_yaml,
 )
+from foretell.kubernetes.sources.argo_signs import LOCAL_CLUSTER
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.pointers import count_placeholders, select_pointers
 from foretell.kubernetes.sources.problems import (

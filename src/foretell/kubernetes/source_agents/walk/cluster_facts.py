@@ -18,8 +18,6 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.application_sets.clusters import (
     mark_confined_clusters,
-    may_define_cluster,
-    may_use_clusters,
     read_clusters,
 )
 from foretell.kubernetes.objects.identity import CRD
@@ -28,6 +26,7 @@ from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.source_agents.readers import make_problem
 from foretell.kubernetes.source_agents.side import WalkSide
+from foretell.kubernetes.sources.argo_signs import may_define_cluster, may_use_clusters
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import MissingValue, SourceFailure, ValueOrigin
 from foretell.kubernetes.sources.reading import read_objects

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.source_agents.missing_objects import explain_missing_objects
 from foretell.kubernetes.source_agents.pairs import DeployerKey, Render, SourcePairs
@@ -27,6 +26,7 @@ from foretell.kubernetes.source_agents.walk.values import (
     read_set_files,
 )
 from foretell.kubernetes.source_agents.walk.word_search import may_generate_secrets
+from foretell.kubernetes.sources.argo_signs import MANIFEST_SUFFIXES
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.prose import compose

@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.application_sets.clusters import may_use_clusters
 from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import (
@@ -50,6 +49,7 @@ from foretell.kubernetes.source_agents.walk.word_search import (
     may_provide_any,
     may_refer_to_any,
 )
+from foretell.kubernetes.sources.argo_signs import may_use_clusters
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec

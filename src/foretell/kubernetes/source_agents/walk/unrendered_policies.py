@@ -17,11 +17,7 @@ from operator import attrgetter
 from typing import Any
 
 from foretell.errors import ForetellError
-from foretell.kubernetes.argocd.application_sets.clusters import (
-    LOCAL_CLUSTER,
-    may_define_cluster,
-    read_clusters,
-)
+from foretell.kubernetes.argocd.application_sets.clusters import read_clusters
 from foretell.kubernetes.argocd.named_paths import estimate_paths
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.findings.cluster import KyvernoChart, UnrenderedPolicies
@@ -39,6 +35,7 @@ from foretell.kubernetes.source_agents.walk.policies import (
 )
 from foretell.kubernetes.source_agents.walk.state import WalkState, WordFilter
 from foretell.kubernetes.source_agents.walk.tree import Node
+from foretell.kubernetes.sources.argo_signs import LOCAL_CLUSTER, may_define_cluster
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import (
     ArgoCluster,
