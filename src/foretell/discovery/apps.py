@@ -61,7 +61,6 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.template import render_in_process
 from foretell.inventory.validation import find_closest
 from foretell.kubernetes.helm.values import merge_values, nest_value
-from foretell.kubernetes.helmfile.stated_inputs import check_variables
 from foretell.kubernetes.sources.files.both_revisions import RevisionIndex, RevisionTree
 from foretell.kubernetes.sources.set_values import (
     format_placeholder,
@@ -340,6 +339,8 @@ class AppList:
 
 
 def _add_helmfile_inputs(target: DiscoveredTarget, options: AppOptionsModel) -> DiscoveredTarget:
+    from foretell.kubernetes.helmfile.stated_inputs import check_variables  # only for a helmfile
+
     variables = options.environment_variables
     if read_secret_reference(variables or {}):
         raise InvalidRequest("has a secret reference in `environmentVariables`: remove it")

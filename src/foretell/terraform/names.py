@@ -1,4 +1,4 @@
-"""Recognize the files of Terraform and Terragrunt without parsing them.
+"""Recognize the files and versions of Terraform and Terragrunt without parsing them.
 
 Discovery does this in every repository, so this module imports nothing else of the package.
 """
@@ -19,6 +19,10 @@ UNIT_FILES: Final = (UNIT_FILE, STACK_FILE, "terragrunt.hcl.json")
 """The files that make a directory a unit. Foretell can only plan a unit with just the first."""
 DATA_DIR: Final = ".terraform"
 UNIT_CACHE: Final = ".terragrunt-cache"
+FULL_VERSION: Final = re.compile(
+    r"\d{1,9}\.\d{1,9}\.\d{1,9}(?:-(?:alpha|beta|rc|dev)[\d.-]{0,16})?", re.ASCII
+)
+VERSION_PREFIX: Final = re.compile(r"\d{1,9}(?:\.\d{1,9}){0,2}", re.ASCII)
 _GENERATED: Final = re.compile(
     r"terraform\.tfstate(?:\.backup|\.d)?|errored\.tfstate|\.terraform\.tfstate\.lock\.info"
 )

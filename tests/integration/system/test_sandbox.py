@@ -2,6 +2,7 @@ import asyncio
 import json
 import os
 import pickle
+import sys
 from collections import Counter
 from collections.abc import AsyncIterator
 from datetime import timedelta
@@ -175,6 +176,20 @@ async def test_user_facing_errors_are_raised_unchanged(functions: FunctionSandbo
 async def test_a_child_can_only_return_data(functions: FunctionSandbox) -> None:
     with pytest.raises(pickle.UnpicklingError, match=r"system isn't data"):
         await functions.run(eval, "__import__('os').system")
+
+
+@pytest.mark.parametrize("module", ["colorsys", "foretell.terraform.graph.workspaces"])
+async def test_a_response_can_load_only_our_own_modules(
+    functions: FunctionSandbox, monkeypatch: pytest.MonkeyPatch, module: str
+) -> None:
+    name = "rgb_to_hsv" if module == "colorsys" else "find_workspace_use"
+    imported = []
+    monkeypatch.delitem(sys.modules, module, raising=False)
+    monkeypatch.setattr("foretell.system.isolation.sandbox.import_module", imported.append)
+
+    with pytest.raises(pickle.UnpicklingError, match="isn't data"):
+        await functions.run(eval, f"__import__('{module}', fromlist=['_']).{name}")
+    assert imported == ([] if module == "colorsys" else [module])
 
 
 async def test_a_step_that_needs_too_much_memory_is_named(functions: FunctionSandbox) -> None:

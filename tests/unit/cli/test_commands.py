@@ -12,6 +12,7 @@ from typer.main import get_command
 
 from foretell.cli.app import app, run
 from foretell.cli.commands import COMMANDS, Commands
+from tests.support.git import GitRepository, run_git
 
 PRINT_MODULES = "import sys; from foretell.cli.app import run; run({}); print(*sys.modules)"
 
@@ -148,6 +149,30 @@ def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     slow = {"httpx", "jinja2", "jwt", "pathspec", "rapidfuzz", "rich", "structlog"}
     assert not slow.intersection(modules)
+
+
+@pytest.mark.slow
+def test_a_plan_of_plain_yaml_loads_no_other_tool(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A local plan runs the steps of a pipeline's sandbox too."""
+    monkeypatch.setenv("FORETELL_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setenv("FORETELL_CACHE_DIR", str(tmp_path / "cache"))
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    run_git(Path.cwd(), "init")
+    manifest = "apiVersion: v1\nkind: Secret\nmetadata: {{name: web, labels: {{tier: {}}}}}\n"
+    for tier in ("bronze", "silver"):
+        GitRepository(Path.cwd()).commit({"apps/prod/web.yaml": manifest.format(tier)})
+
+    words = list_imported_modules("plan", "--base", "HEAD^", "--no-validate")
+
+    assert "silver" in words
+    tools = re.compile(r"foretell\.(?:terraform|kubernetes\.(?:argocd|helmfile))\..*")
+    loaded = {name for name in words if tools.fullmatch(name)}
+    # Their settings are always read, and so is the list of the installed executables.
+    needed = re.compile(r".*\.(?:settings|names|server|cloud|cli_agent|versions.*)")
+    assert not {name for name in loaded if not needed.fullmatch(name)}
 
 
 def list_command_lines(command: Any, *words: str) -> Iterator[tuple[str, ...]]:

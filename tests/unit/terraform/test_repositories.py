@@ -166,7 +166,7 @@ class RecordingCheckouts(Checkouts):
         self.addresses.append(repository)
         return "a" * 40
 
-    async def check_out(self, repository: UrlOrPath, sha: str) -> Path:
+    async def check_out(self, repository: UrlOrPath, sha: str, similar: object = None) -> Path:
         return Path(sha)
 
     async def is_on_branch_or_tag(self, repository: UrlOrPath, sha: str) -> bool:

@@ -28,9 +28,10 @@ from foretell.discovery.scan.references import (
     has_field,
 )
 from foretell.discovery.scan.terragrunt_units import TerragruntUnits
-from foretell.kubernetes.renderers import list_file_renderers
+from foretell.kubernetes.renderers import load_renderer
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionIndex
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
+from foretell.model.file_formats import FILE_FORMATS
 from foretell.model.inputs.inventory import CLUSTER_LABEL
 from foretell.terraform.names import marks_root_module
 from foretell.text.paths import is_yaml_name, join, list_parents
@@ -258,13 +259,14 @@ def _find_programs(
     files: RepositoryFiles, paths: Sequence[str], charts: Set[str]
 ) -> dict[str, Set[str]]:
     programs: dict[str, Set[str]] = {}
-    for renderer in list_file_renderers():
+    for file_format in FILE_FORMATS:
         candidates = [
             path
-            for path in filter(renderer.file_format.includes, paths)
+            for path in filter(file_format.includes, paths)
             if not is_skipped(path) and charts.isdisjoint(list_parents(path))
         ]
-        programs |= renderer.recognize(files, candidates)
+        if candidates:
+            programs |= load_renderer(file_format).recognize(files, candidates)
     return programs
 
 

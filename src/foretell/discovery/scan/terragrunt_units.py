@@ -10,15 +10,18 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionTree
-from foretell.terraform.graph.units import Unit, read_unit
 from foretell.terraform.names import CONFIGURATION_SUFFIXES, UNIT_FILE, UNIT_FILES
 from foretell.text.decoding import decode_for_search
 from foretell.text.paths import join
+
+if TYPE_CHECKING:
+    from foretell.terraform.graph.units import Unit
 
 # A backend block with settings. An empty `backend "s3" {}` is left for Terragrunt to fill in.
 _CONFIGURED_BACKEND = re.compile(r'(?m)^[ \t]*+backend +"\w+" *+\{\s*+\w')
@@ -40,6 +43,9 @@ class TerragruntUnits:
         self.inputs: dict[str, set[str]] = {}
         paths = (path for path in files.files if path.rpartition("/")[2] in UNIT_FILES)
         directories = sorted({posixpath.dirname(path) for path in paths if not is_skipped(path)})
+
+        if not directories:
+            return
 
         for revision in files.revisions:
             units = list(_read_units(files, revision, directories))
@@ -96,6 +102,8 @@ def _read_units(
     result is cached together with the files that it was computed from, and reused while those are
     unchanged.
     """
+    from foretell.terraform.graph.units import read_unit  # only for a repository with units
+
     tree = _CachingTree(files, revision)
     for directory in directories:
         cache = _get_unit_cache(base=files.sides.base_or_head)

@@ -16,6 +16,7 @@ environment's credentials (`may_use_credentials`).
 import posixpath
 from collections.abc import Iterator, Sequence
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.scan.layout import RepositoryLayout
@@ -24,9 +25,7 @@ from foretell.discovery.terraform.atlantis import (
     flag_unknown_workflow,
     read_atlantis_config,
 )
-from foretell.discovery.terraform.detected import StackDetector
 from foretell.discovery.terraform.directories import StackDirectories
-from foretell.discovery.terraform.guesses import VariantGuesser
 from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.prepared_sources import PREPARED_KEY, list_missing_sources
 from foretell.discovery.terraform.variants import FoundStack
@@ -36,6 +35,9 @@ from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, Revisio
 from foretell.text.globs import matches_any
 from foretell.text.paths import list_parents
 from foretell.text.wording import join_names
+
+if TYPE_CHECKING:
+    from foretell.discovery.terraform.detected import StackDetector
 
 
 class RepositoryStackFinder:
@@ -119,6 +121,10 @@ class RepositoryStackFinder:
 
     @cached_property
     def _detector(self) -> StackDetector:
+        """Needed only for unlisted Terraform code, so only that loads the parser."""
+        from foretell.discovery.terraform.detected import StackDetector
+        from foretell.discovery.terraform.guesses import VariantGuesser
+
         modules = {path for path in self._candidates if not self.directories.is_unit(path)}
         guesser = VariantGuesser(self.directories, modules, self._settings.exclude)
         return StackDetector(self.directories, self._atlantis, guesser)

@@ -27,7 +27,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.agent.base import BASE_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.inputs import InputFinder
-from foretell.kubernetes.renderers import list_renderers
+from foretell.kubernetes.renderers import find_renderer
 from foretell.kubernetes.source_agents.cascade import Cascade, follow_cascade
 from foretell.kubernetes.source_agents.checkout import (
     diagnose_revision,
@@ -118,7 +118,7 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C], Service):
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
-        self.shared = SharedRenderState.create(list_renderers(), is_one_run=tools.is_one_run)
+        self.shared = SharedRenderState.create(find_renderer, is_one_run=tools.is_one_run)
         self._diffs = PlanCache(max_bytes=_MAX_SHARED_DIFF_BYTES)
         self._finders = ContentCache(_MAX_FINDERS)
         self._clusters = RunCache(is_one_run=tools.is_one_run)

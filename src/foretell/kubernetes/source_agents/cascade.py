@@ -20,12 +20,12 @@ these fields of each deployer's `ReleaseObjects`, each with a reason for the rep
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd.exclusions import add_exclusions
 from foretell.kubernetes.deployers.changes import DeployerChange, pair_deployers
 from foretell.kubernetes.deployers.chart_versions import ChartVersion
 from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
 from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.diff.deployment.effects import Prediction
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.source_agents.changed_objects import (
     CascadeState,
     ChangedObjects,
@@ -174,7 +174,7 @@ def _read_release(
     is_one_sided = render.source.deployed_by in one_sided
     release = replace(render.source.rules, charts=render.charts, is_one_sided=is_one_sided)
     if (deployer := render.source.deployer) and deployer.kind == "Application":
-        rules = add_exclusions(release.deployer_rules, deployer, argo_settings)
+        rules = argo.add_exclusions(release.deployer_rules, deployer, argo_settings)
         release = replace(release, deployer_rules=rules)
 
     spec = render.source.helm_release

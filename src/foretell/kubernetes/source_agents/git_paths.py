@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from foretell.kubernetes.argocd.named_paths import estimate_paths, list_named_paths
 from foretell.kubernetes.flux.references import FluxReference, list_references
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.source_agents.pairs import ObjectSource
 from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release
 
@@ -14,14 +14,14 @@ def list_git_paths(source: ObjectSource) -> Sequence[GitPath]:
     The paths of an ApplicationSet may contain templates, as in `apps/{{ .name }}`.
     """
     if source.deployer and source.deployer.kind == "ApplicationSet":
-        return estimate_paths(source.deployer)
+        return argo.estimate_paths(source.deployer)
     if not isinstance(source.spec, DeploySpec):
         return []
 
     paths: list[GitPath] = []
     for entry in source.spec.sources:
         if isinstance(entry, ArgoSource):
-            paths += list_named_paths(entry)
+            paths += argo.list_named_paths(entry)
         elif isinstance(entry.location, GitPath):
             paths.append(entry.location)
             if isinstance(entry, Release):

@@ -17,8 +17,6 @@ from foretell.errors import (
     VersionNotFound,
 )
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd import deployer as argo_rules
-from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.deployers.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.flux import deployer as flux_rules
@@ -29,6 +27,7 @@ from foretell.kubernetes.flux.resource_sets import read_resource_set
 from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.objects.identity import GroupKind
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.sources.allow_lists import UndeclaredField
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import FluxCheck, RaisedError, RenderProblem
@@ -72,12 +71,16 @@ _SUPPORTED: Mapping[GroupKind, tuple[_SpecReader, _RuleReader]] = {
         read_resource_set,
         flux_rules.read_resource_set_rules,
     ),
-    ("argoproj.io", "Application"): (argo.read_application, argo_rules.read_application_rules),
+    ("argoproj.io", "Application"): (
+        lambda *args: argo.read_application(*args),
+        lambda *args: argo.read_application_rules(*args),
+    ),
     ("argoproj.io", "ApplicationSet"): (
-        argo.read_application_set,
-        argo_rules.read_application_set_rules,
+        lambda *args: argo.read_application_set(*args),
+        lambda *args: argo.read_application_set_rules(*args),
     ),
 }
+"""The lambdas keep Argo CD's package from being loaded before one of its objects is read."""
 _RULE_READERS = {kind: read_rules for (_, kind), (_, read_rules) in _SUPPORTED.items()}
 """By kind alone, so the unsupported HelmRelease of `helm.fluxcd.io` gets Flux's rules too."""
 

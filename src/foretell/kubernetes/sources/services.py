@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from itertools import count
 from typing import Any, Protocol
 
@@ -27,8 +27,6 @@ _MAX_CACHED_RENDER_BYTES = 16 * 1024**2
 class _Renderer(Protocol):
     """The shape of `Renderer` in `renderer.py`. Importing it or its arguments would be a cycle."""
 
-    source_type: type[Any]
-
     async def find_inputs(self, inspector: Any, source: SourceSpec) -> Inputs: ...
 
     async def render(self, context: Any, source: SourceSpec) -> RenderResult: ...
@@ -45,7 +43,7 @@ class SharedRenderState(Frozen):
         tool_semaphore: Hold it while running an external tool, such as kustomize.
     """
 
-    renderers: Sequence[_Renderer]
+    find_renderer: Callable[[SourceSpec], _Renderer]
     fetches: RunCache
     renders: RunCache
     checkouts: PlanCache = field(default_factory=lambda: PlanCache(_MAX_CACHED_FETCHES))
@@ -55,16 +53,14 @@ class SharedRenderState(Frozen):
     )
 
     @classmethod
-    def create(cls, renderers: Sequence[_Renderer], *, is_one_run: bool) -> SharedRenderState:
+    def create(
+        cls, find_renderer: Callable[[SourceSpec], _Renderer], *, is_one_run: bool
+    ) -> SharedRenderState:
         return cls(
-            renderers,
+            find_renderer,
             fetches=RunCache(_MAX_CACHED_FETCHES, is_one_run=is_one_run),
             renders=RunCache(_MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES, is_one_run=is_one_run),
         )
-
-    def find_renderer(self, source: SourceSpec) -> _Renderer:
-        """Return the renderer for this type of source."""
-        return next(renderer for renderer in self.renderers if renderer.source_type is type(source))
 
 
 class RenderServices(Frozen):

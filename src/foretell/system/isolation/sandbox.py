@@ -21,11 +21,12 @@ import os
 import pickle
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import is_dataclass
 from datetime import timedelta
 from enum import Enum
 from functools import partial
+from importlib import import_module
 from pathlib import PurePath
 from typing import Any, Final, Protocol
 
@@ -190,8 +191,12 @@ class _DataUnpickler(pickle.Unpickler):
         """Allow only data types in a pickle. Any other callable could run arbitrary code.
 
         A pickle can call an allowed class with any arguments. So none of them may have side effects
-        in `__post_init__`.
+        in `__post_init__`. A child may have loaded a tool's package that this process hasn't, so
+        Foretell's own modules are imported. No other module is.
         """
+        if module.startswith("foretell.") and module not in sys.modules:
+            with suppress(ImportError):
+                import_module(module)
         value = getattr(sys.modules.get(module), name, None)
         is_data_type = isinstance(value, type) and (
             is_dataclass(value)

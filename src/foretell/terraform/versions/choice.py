@@ -15,8 +15,8 @@ from typing import Final
 from foretell.errors import AgentRejected
 from foretell.system.isolation.process import search_path
 from foretell.terraform.cli import EXECUTABLE_NAMES, TerraformCli
+from foretell.terraform.names import FULL_VERSION
 from foretell.terraform.versions.constraints import (
-    FULL_VERSION,
     OLDEST_VERSION,
     find_oldest_allowed,
     join_constraints,

@@ -7,12 +7,8 @@ from typing import Final, NamedTuple
 
 from foretell.terraform.graph.expressions import Evaluator, convert_to_text, is_known
 from foretell.terraform.graph.syntax import convert_to_native, parse_file
-from foretell.terraform.names import CONFIGURATION_SUFFIXES
+from foretell.terraform.names import CONFIGURATION_SUFFIXES, VERSION_PREFIX
 
-FULL_VERSION: Final = re.compile(
-    r"\d{1,9}\.\d{1,9}\.\d{1,9}(?:-(?:alpha|beta|rc|dev)[\d.-]{0,16})?", re.ASCII
-)
-VERSION_PREFIX: Final = re.compile(r"\d{1,9}(?:\.\d{1,9}){0,2}", re.ASCII)
 OLDEST_VERSION: Final = "1.0.0"
 """The oldest version that Foretell supports."""
 _CLAUSE: Final = re.compile(rf"(~>|[<>!]=|[<>=]?)\s*+v?({VERSION_PREFIX.pattern})", re.ASCII)

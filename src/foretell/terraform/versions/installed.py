@@ -13,7 +13,7 @@ from typing import Final
 
 from foretell.frozen import Frozen
 from foretell.system.isolation.process import search_path
-from foretell.terraform.versions.constraints import FULL_VERSION, VERSION_PREFIX
+from foretell.terraform.names import FULL_VERSION, VERSION_PREFIX
 
 EXECUTABLE_NAME: Final = re.compile(
     rf"(?P<tool>terraform|tofu)(?:-?(?P<version>{FULL_VERSION.pattern})|-?{VERSION_PREFIX.pattern})?"

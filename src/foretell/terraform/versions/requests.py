@@ -22,13 +22,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from foretell.terraform.versions.constraints import (
-    FULL_VERSION,
-    VERSION_PREFIX,
-    find_oldest_allowed,
-    join_constraints,
-    satisfies,
-)
+from foretell.terraform.names import FULL_VERSION, VERSION_PREFIX
+from foretell.terraform.versions.constraints import find_oldest_allowed, join_constraints, satisfies
 from foretell.text.patterns import make_matcher
 
 type VersionFilter = Callable[[str], bool]

@@ -8,7 +8,6 @@ import re
 from contextlib import aclosing
 from pathlib import Path
 from typing import Any
-from unittest.mock import ANY
 
 from foretell.kubernetes.findings.validation.client import DryRunClient, is_accepted
 from foretell.kubernetes.findings.validation.crd_reduction import reduce_crd, reduce_crds
@@ -174,8 +173,9 @@ async def test_equal_crds_are_installed_once_and_others_are_removed(
             return result.failures, stored["metadata"].get("uid")
 
         first = await run("a", DryRunStep(crd, None))
-        assert first == ({}, ANY)
-        assert await run("b", DryRunStep(crd, None)) == first != ({}, None)
+        assert first[0] == {}
+        assert first[1]
+        assert await run("b", DryRunStep(crd, None)) == first
         assert await run("c") == ({0: MissingApi.NO_CRD}, None)
 
 

@@ -13,7 +13,6 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import UNAFFECTED
-from foretell.kubernetes.argocd.application_sets.clusters import read_clusters
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.findings.checks.projects import APPLICATION, PROJECT
@@ -25,6 +24,7 @@ from foretell.kubernetes.findings.cluster import (
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.objects.identity import Identity
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.source_agents.cascade import Cascade
 from foretell.kubernetes.source_agents.compare.application_names import choose_application_names
 from foretell.kubernetes.source_agents.compare.applications import (
@@ -154,7 +154,7 @@ class ApplicationComparer(Frozen):
         outcomes = _name_broken_applications(outcomes, applications)
         if any(cluster.environment for cluster in target.side.gitops.clusters):
             cluster_secrets = list(filter(may_define_cluster, list_objects(pairs.renders)))
-            registered = await self.tools.isolation.run(read_clusters, cluster_secrets)
+            registered = await self.tools.isolation.run(argo.read_clusters, cluster_secrets)
             environments = index_environments(target.side.gitops.clusters, registered)
             for application in applications:
                 outcomes[application.name] = replace(

@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import chain
 
-from foretell.kubernetes.argocd.spec import ApplicationSpec, Destination
 from foretell.kubernetes.findings.checks.projects import APPLICATION
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.source_agents.compare.applications import (
     NO_APPLICATION,
     ApplicationObjects,
@@ -50,7 +50,7 @@ def index_environments(
 
 def _normalize(server: str) -> str:
     url = server.rstrip("/")
-    return OWN_CLUSTER if Destination(name="", server=url, namespace="").is_in_cluster else url
+    return OWN_CLUSTER if argo.Destination(name="", server=url, namespace="").is_in_cluster else url
 
 
 def list_environments(
@@ -98,5 +98,5 @@ def _find_destination(obj: RenderedObject) -> str:
     """Return the cluster of an object, or for an Application, the cluster that it deploys to."""
     if obj.identity.group_kind != APPLICATION:
         return obj.cluster
-    destination = ApplicationSpec(get_map(obj.value, "spec")).destination
+    destination = argo.ApplicationSpec(get_map(obj.value, "spec")).destination
     return obj.cluster if destination.is_in_cluster else destination.cluster

@@ -16,11 +16,8 @@ from msgspec import field
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd.application_sets.clusters import (
-    mark_confined_clusters,
-    read_clusters,
-)
 from foretell.kubernetes.objects.identity import CRD
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.source_agents.incomparable import find_left_out_objects
 from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import Render, SourcePairs, list_objects
@@ -226,8 +223,8 @@ async def _find_clusters(side: WalkSide, objects: Sequence[RenderedObject]) -> l
     for path in side.gitops.cluster_secrets:
         clusters += await _read_clusters_at(context, path)
     secrets = list(filter(may_define_cluster, objects))
-    clusters += await context.tools.isolation.run(read_clusters, secrets)
-    clusters = mark_confined_clusters(clusters, objects)
+    clusters += await context.tools.isolation.run(argo.read_clusters, secrets)
+    clusters = argo.mark_confined_clusters(clusters, objects)
 
     configured = _list_configured_clusters(side)
     if not configured:
@@ -249,7 +246,9 @@ async def _read_clusters_at(context: RenderContext, path: str) -> list[ArgoClust
         problem = make_problem(None, error, may_be_spurious=False)
         return [replace(unreadable, failure=SourceFailure.of(path, problem))]
 
-    clusters = await run_isolated(read_clusters, list(filter(may_define_cluster, read.objects)))
+    clusters = await run_isolated(
+        argo.read_clusters, list(filter(may_define_cluster, read.objects))
+    )
     if not output.problems:
         return clusters
     failures = (SourceFailure.of(path, one) for one in output.problems if one.lacks_objects)

@@ -12,10 +12,10 @@ from typing import Any
 
 from foretell.errors import ForetellError
 from foretell.frozen import replace
-from foretell.kubernetes.argocd import named_paths as argo
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.flux import references as flux
 from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.source_agents.name_references import is_original_name
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render
 from foretell.kubernetes.source_agents.readers import is_deployer, wraps_deployer

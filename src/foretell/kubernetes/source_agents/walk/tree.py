@@ -22,9 +22,9 @@ from functools import cached_property
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.application_sets.clusters import add_clusters
 from foretell.kubernetes.flux.references import FluxReference, make_own_source
 from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render, list_objects
 from foretell.kubernetes.source_agents.readers import DeployerReading, is_deployer, read_deployers
 from foretell.kubernetes.source_agents.side import WalkSide
@@ -271,7 +271,7 @@ def _make_source(
         if spec.variables and hidden:
             spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
         if side.clusters is not None:
-            spec = add_clusters(spec, side.clusters, deployer)
+            spec = argo.add_clusters(spec, side.clusters, deployer)
     return ObjectSource(deployer, spec, reading.rules)
 
 

@@ -17,13 +17,11 @@ from operator import attrgetter
 from typing import Any
 
 from foretell.errors import ForetellError
-from foretell.kubernetes.argocd.application_sets.clusters import read_clusters
-from foretell.kubernetes.argocd.named_paths import estimate_paths
-from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.findings.cluster import KyvernoChart, UnrenderedPolicies
 from foretell.kubernetes.findings.policies.rules import KYVERNO_GROUPS
 from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.source_agents.pairs import ObjectSource, list_objects
 from foretell.kubernetes.source_agents.walk.policies import (
     declares_enforcement,
@@ -100,7 +98,7 @@ def _has_relevant_inputs(node: Node) -> bool:
     if not (node.has_estimated_inputs and deployer) or _HINT.search(deployer.text):
         return True
     if deployer.group == "argoproj.io":
-        paths = [location.path for location in estimate_paths(deployer)]
+        paths = [location.path for location in argo.estimate_paths(deployer)]
         return bool(paths) and all(map(_SUBDIRECTORY.match, paths))
     if deployer.kind == "HelmRelease":
         return not node.has_hidden_inputs
@@ -181,7 +179,7 @@ async def _list_known_clusters(state: WalkState) -> list[ArgoCluster]:
     clusters = [LOCAL_CLUSTER, *state.facts.clusters.head_or_base]
     # The facts include cluster Secrets only if an ApplicationSet uses them.
     if secrets := list(filter(may_define_cluster, list_objects(state.pairs.head))):
-        clusters += await state.isolation.run(read_clusters, secrets)
+        clusters += await state.isolation.run(argo.read_clusters, secrets)
     return [cluster for cluster in clusters if cluster.is_readable]
 
 
@@ -191,7 +189,7 @@ def _may_reach(node: Node, cluster: str, known: Sequence[ArgoCluster]) -> bool:
     target = node.source.cluster
     if deployer and deployer.group == "argoproj.io" and node.result.lacks_objects:
         spec = get_map(deployer.value, "spec")
-        destination = ApplicationSpec(get_map(spec, "template", "spec") or spec).destination
+        destination = argo.ApplicationSpec(get_map(spec, "template", "spec") or spec).destination
         if not destination.cluster or "{{" in destination.cluster:
             return True
         if not destination.is_in_cluster:

@@ -13,7 +13,6 @@ import posixpath
 import re
 from collections.abc import Iterable
 
-from foretell.kubernetes.argocd.exclusions import find_filter_words
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.validation.policy_groups import find_policy_groups, may_read_any
 from foretell.kubernetes.flux.references import (
@@ -25,6 +24,7 @@ from foretell.kubernetes.flux.references import (
 from foretell.kubernetes.inputs import TokenIndex
 from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH, GroupKind
 from foretell.kubernetes.renderers import list_file_renderers
+from foretell.kubernetes.source_agents import argo
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.model.inputs.inventory import CLUSTER_LABEL
 from foretell.text.globs import matches_wildcards
@@ -118,7 +118,7 @@ def may_exclude_any(kinds: Iterable[GroupKind], source: TokenIndex) -> bool:
     """
     if not (source.mentions("resource.exclusions") or source.mentions("resource.inclusions")):
         return False
-    words = source.extract(find_filter_words) - {"*"}
+    words = source.extract(argo.find_filter_words) - {"*"}
     return "resource.inclusions" in words or any(
         kind in words or any(matches_wildcards(group, word) for word in words)
         for group, kind in kinds
