@@ -7,9 +7,9 @@ So pass each path from a checkout through one of these before you open it:
     safe_join_tree       a directory and all symlinks below it, before a tool reads it
     join_without_links   a fast path for `safe_join`, which gives up at the first symlink
 
-These checks hold only while the directory doesn't change, as in a checkout that has been made
-read-only by `publish_read_only`. The functions that list and copy entries don't check the paths
-that they are given. They treat a symlink that they find as an entry, and don't descend into it.
+These checks hold only while the directory doesn't change, as in a read-only checkout. The
+functions that list and copy entries don't check the paths that they are given. They treat a symlink
+that they find as an entry, and don't descend into it.
 """
 
 import os
@@ -230,6 +230,8 @@ def copy_entries(
             os.symlink(os.readlink(path), copy)
         elif os.path.isfile(path):
             make_directory(os.path.dirname(copy))
+            with suppress(FileNotFoundError):  # on macOS, `A` may be here as a hard link named `a`
+                os.unlink(copy)
             copy_file(path, copy)
         elif os.path.isdir(path):
             make_directory(copy)

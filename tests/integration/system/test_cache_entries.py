@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.errors import MachineFailure
+from foretell.errors import AgentRejected, MachineFailure
 from foretell.kubernetes.helm.cache import find_archive, store_archive, store_chart, unpack_artifact
 from foretell.system import cache_entries
 from foretell.system.cache import CacheLimit
@@ -17,6 +17,7 @@ from foretell.system.cache_entries import check_entries_once
 from foretell.system.cache_errors import explain_write_errors
 from foretell.system.git import Checkouts
 from foretell.system.git.extraction import find_checkout
+from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.system.reads import compare_directories
 from foretell.system.settings.agents import make_settings
 from foretell.system.tree import make_private_directory
@@ -145,6 +146,44 @@ async def test_a_similar_checkout_shares_only_its_equal_files(
     files = [path for path in head.rglob("*") if path.is_file()]
     assert [path for path in files if path.stat().st_nlink > 1] == [head / "same/a"]
     assert compare_directories(base, head) == {"edited", "gone", "new", "swap", "swap/a"}
+
+
+async def test_an_edit_behind_a_replaced_link_does_not_reach_the_commit(
+    repository: GitRepository, cache: Path
+) -> None:
+    sha = repository.commit({"v1/a": "1", "current": Path("v1")})
+    repository.git("update-index", "--assume-unchanged", "current")
+    (repository.directory / "current").unlink()
+    write_files(repository.directory, {"current/a": "2"})
+    checkouts = Checkouts.unrestricted(cache)
+
+    base = await checkouts.check_out(repository.directory, sha)
+    copy = await checkouts.copy_worktree(repository.directory, base)
+
+    assert find_checkout(base)
+    assert compare_directories(base, copy) == {"current", "current/a"}
+
+
+async def test_a_checkout_is_read_only_even_if_the_umask_is_ignored(
+    repository: GitRepository, cache: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("foretell.system.git.extraction._READ_ONLY_UMASK", 0o002)
+    sha = repository.commit(FILES)
+    directory = await Checkouts.unrestricted(cache).check_out(repository.directory, sha)
+    assert {path.stat().st_mode & 0o777 for path in directory.iterdir()} == {0o400}
+    assert find_checkout(directory)
+
+
+async def test_a_full_cache_refuses_a_head_whose_base_is_cached(
+    repository: GitRepository, cache: Path
+) -> None:
+    base = await Checkouts.unrestricted(cache).check_out(
+        repository.directory, repository.commit(FILES)
+    )
+    limit = CacheLimit(cache, 1)
+    checkouts = Checkouts(cache / "checkouts", roots=None, network=UNRESTRICTED, limit=limit)
+    with pytest.raises(AgentRejected, match="cache is full"):
+        await checkouts.check_out(repository.directory, repository.commit({"a": "1"}), base)
 
 
 async def test_a_whole_checkout_stays_for_its_readers_if_its_seal_is_lost(

@@ -50,6 +50,7 @@ from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED, Network
 from foretell.system.tree import is_inside_any, safe_join_tree
+from foretell.text.paths import collect_parents
 from foretell.text.urls import Url, UrlOrPath
 
 FULL_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
@@ -101,6 +102,7 @@ class Checkouts:
         self._env = env
         self._extractions = ContentCache(max_bytes=0)  # only running ones: checkouts get pruned
         self._next_prune_at = 0.0
+        self._last_checked: Path | None = None
 
     @classmethod
     def unrestricted(cls, cache_dir: Path) -> Checkouts:
@@ -221,12 +223,14 @@ class Checkouts:
         """Return a read-only copy of the work tree, without the files that git ignores.
 
         Unmodified files come from the commit. In the work tree, they may have other line endings,
-        be decrypted or downloaded by a filter, or be missing from a sparse checkout.
+        be decrypted or downloaded by a filter, or be missing from a sparse checkout. They're
+        hard links into its checkout, for which `similar` is passed to `check_out`.
         """
         work_tree = await self._find_work_tree(repository)
         edits = await WorkTree(work_tree, self._cache_root.parent, self._env).list_edits()
         head = await self._open(work_tree).resolve_commit("HEAD")
         head_dir = await self.check_out(work_tree, head, similar) if head else None
+        not_deleted = [edit.path for edit in edits if not edit.is_deleted]
         await self._prune_if_due()
 
         copies_dir = self._checkouts_dir / _WORKTREE_COPIES
@@ -234,7 +238,8 @@ class Checkouts:
             content = staging_dir / "tree"
             content.mkdir()
             if head_dir:
-                edited = {edit.path for edit in edits}
+                # Omit a link that has become a directory, or an edit would be written through it.
+                edited = {edit.path for edit in edits} | collect_parents(not_deleted)
                 unmodified = (
                     name for name in tree.list_entries(head_dir, "") if name not in edited
                 )
@@ -242,7 +247,6 @@ class Checkouts:
                     tree.copy_entries, head_dir, unmodified, content, tree.link_or_copy
                 )
 
-            not_deleted = (edit.path for edit in edits if not edit.is_deleted)
             await asyncio.to_thread(tree.copy_entries, work_tree, not_deleted, content)
 
             # Reuse the staging directory's unique name, without the dot that marks it unfinished.
@@ -321,8 +325,10 @@ class Checkouts:
         similar: Path | None = None,
     ) -> None:
         await self._prune_if_due()
-        if similar is None:  # otherwise, the limit was just checked for the same plan
+        # Measuring a new checkout is slow, so the two of a plan count as one entry.
+        if similar is None or similar != self._last_checked:
             await self._cache_limit.evict_if_full()
+        self._last_checked = None if similar else directory
         # A local path can be a CI runner's or a server's, and the message goes into comments.
         name = str(repository) if isinstance(repository, Url) else "the repository"
         max_bytes = MAX_TREE_BYTES if self._allowed_roots is None else MAX_SERVER_TREE_BYTES

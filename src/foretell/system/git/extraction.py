@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from foretell.errors import AgentRejected
-from foretell.system import cache_entries
+from foretell.system import cache_entries, tree
 from foretell.system.cache_errors import probe_space
 from foretell.system.cancellation import run_to_completion
 from foretell.system.git.command import make_repository_with_alternates, run_git
@@ -94,8 +94,8 @@ async def extract_commit(
         # This refuses paths such as `../a` and `.git/config`, so it precedes any use of them.
         await write("read-tree", sha)
 
-        unlinked = [entry.path for entry in entries]
-        directories = sorted(collect_parents(unlinked) - {""})  # each after its parent
+        unlinked = entries
+        directories = sorted(collect_parents(entry.path for entry in entries) - {""})
         is_as_listed = await _run_in_thread(_make_directories, content, directories)
         if similar:
             differences = await git("diff-tree", *DIFF_OPTIONS, similar.name, sha)
@@ -103,11 +103,17 @@ async def extract_commit(
                 changed = set(os.fsdecode(differences.stdout).split("\0"))
                 unlinked = await _run_in_thread(_link_files, similar, content, entries, changed)
         if unlinked:
-            paths = os.fsencode("\0".join(unlinked))
+            paths = os.fsencode("\0".join(entry.path for entry in unlinked))
             await write("checkout-index", "--stdin", "-z", stdin=paths, umask=_READ_ONLY_UMASK)
 
+        if is_as_listed and _has_listed_modes(content, [*entries, *unlinked]):
+            seal = await _run_in_thread(_protect_as_listed, content, directories, entries)
+        else:
+            await _run_in_thread(tree.protect_content, content)
+            seal = await _run_in_thread(_read_seal, sha, content)
+        known_seal = cache_entries.KnownSeal(seal, partial(_read_seal, sha))
         await _run_in_thread(
-            _publish, content, directory, directories, entries if is_as_listed else None
+            partial(cache_entries.publish, content, directory, read_only=True, seal=known_seal)
         )
 
 
@@ -166,44 +172,46 @@ async def _run_in_thread[*Ts, T](function: Callable[[*Ts], T], *args: *Ts) -> T:
 
 
 def _make_directories(content: Path, directories: Iterable[str]) -> bool:
-    """Create them, as git can't write into its own read-only ones. Return whether all are new."""
-    are_all_new = True
+    """Create them, as git can't write into its own read-only ones. Return whether that worked."""
+    is_as_listed = True
     for directory in directories:
         try:
             os.mkdir(f"{content}/{directory}", 0o700)
         except OSError:  # on macOS, `Web` and `web` are one. Git reports any other problem next
-            are_all_new = False
-    return are_all_new
+            is_as_listed = False
+    return is_as_listed
 
 
 def _link_files(
     similar: Path, content: Path, entries: Iterable[_Entry], changed: Container[str]
-) -> list[str]:
-    """Link the unchanged files, and return the other paths."""
+) -> list[_Entry]:
+    """Link the unchanged files, and return the other entries."""
     unlinked = []
-    for mode, _, _, _, path in entries:
-        if mode in (_FILE, _EXECUTABLE) and path not in changed:
+    for entry in entries:
+        if entry.mode in (_FILE, _EXECUTABLE) and entry.path not in changed:
             with suppress(OSError):  # some file systems have no hard links
-                os.link(f"{similar}/{path}", f"{content}/{path}")
+                os.link(f"{similar}/{entry.path}", f"{content}/{entry.path}")
                 continue
-        unlinked.append(path)
+        unlinked.append(entry)
     return unlinked
 
 
-def _publish(
-    content: Path, directory: Path, directories: Iterable[str], entries: Iterable[_Entry] | None
-) -> None:
-    """Protect and seal the content. Without `entries`, the seal comes from its files."""
+def _has_listed_modes(content: Path, entries: Iterable[_Entry]) -> bool:
+    """Test the last entry of each mode. A default ACL or a mount's options override the umask."""
+    samples = {entry.mode: entry.path for entry in entries if entry.mode != _LINK}
+    return all(
+        os.lstat(content / path).st_mode & 0o777 == (0o400 if mode == _FILE else 0o500)
+        for mode, path in samples.items()
+    )
+
+
+def _protect_as_listed(
+    content: Path, directories: Iterable[str], entries: Iterable[_Entry]
+) -> bytes:
+    """Make the directories read-only too, and return the seal."""
     for name in directories:
         os.chmod(f"{content}/{name}", 0o500)
-
-    read_seal = partial(_read_seal, directory.name)
-    if entries is None:
-        seal = read_seal(content)
-    else:
-        seal = cache_entries.digest_lines(_describe(one.path, one.mode, one.id) for one in entries)
-    known_seal = cache_entries.KnownSeal(seal, read_seal)
-    cache_entries.publish(content, directory, read_only=True, seal=known_seal)
+    return cache_entries.digest_lines(_describe(one.path, one.mode, one.id) for one in entries)
 
 
 def _describe(path: str, mode: str, object_id: str) -> str:
