@@ -12,7 +12,7 @@ _ENTRY_CHARS = 100
 
 
 def remember_texts[T](max_chars: int) -> Callable[[Callable[[str], T]], Callable[[str], T]]:
-    """Return a decorator that keeps results until their texts exceed `max_chars`, and then none.
+    """Return a decorator that keeps results, and starts over when their texts exceed `max_chars`.
 
     Callers share a result, so they must not modify it.
 

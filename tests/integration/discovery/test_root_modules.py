@@ -207,7 +207,7 @@ def test_a_unit_is_evaluated_again_only_if_a_file_of_it_differs(
         directories.append(directory)
         return read_unit(tree, directory)
 
-    monkeypatch.setattr("foretell.discovery.scan.terragrunt_units.read_unit", read_and_count)
+    monkeypatch.setattr("foretell.terraform.graph.units.read_unit", read_and_count)
     both = open_checkouts(tmp_path / "base", tmp_path / "head")
     for revisions in (RepositoryFiles(both.revisions[:1]), both, both):
         discover_repository(revisions, RepositoryOrigin("infra"), DiscoveryModel())

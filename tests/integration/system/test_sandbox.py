@@ -179,7 +179,7 @@ async def test_a_child_can_only_return_data(functions: FunctionSandbox) -> None:
 
 
 @pytest.mark.parametrize("module", ["colorsys", "foretell.terraform.graph.workspaces"])
-async def test_a_response_can_load_only_our_own_modules(
+async def test_a_response_can_load_only_the_packages_of_tools(
     functions: FunctionSandbox, monkeypatch: pytest.MonkeyPatch, module: str
 ) -> None:
     name = "rgb_to_hsv" if module == "colorsys" else "find_workspace_use"

@@ -13,7 +13,7 @@ from foretell.kubernetes.source_agents.jsonnet_agent import JsonnetAgent
 from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.system.isolation.process import Limits, MemoryExceeded, TimeExceeded
-from foretell.system.isolation.sandbox import Sandbox
+from foretell.system.isolation.sandbox import FunctionFailed, Sandbox
 from tests.support.canary import assert_absent
 from tests.support.git import Files
 from tests.support.kubernetes.affected import README, assert_unaffected
@@ -157,6 +157,8 @@ async def test_a_process_evaluates_many_programs_until_one_exceeds_a_limit(
     async with Sandbox(f"{child.__name__}:evaluate", limits, go_env={"GOGC": "100"}) as sandbox:
         response = await sandbox.call(make_request(tmp_path, "importstr 'other'"))
         assert response == {"status": "missing import", "text": "other"}
+        with pytest.raises(FunctionFailed, match="No such file"):
+            await sandbox.call(make_request(tmp_path, "1") | {"root": str(tmp_path / "gone")})
         with pytest.raises(error):
             await sandbox.call(make_request(tmp_path, code))
         assert await sandbox.call(make_request(tmp_path, "6 * 7")) == {

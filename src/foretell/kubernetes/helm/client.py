@@ -140,7 +140,7 @@ class HelmClient(Frozen):
 
 
 def make_go_memory_env() -> dict[str, str]:
-    """Make a short-lived Go program collect garbage rarely, but before its memory limit."""
+    """Make a Go program collect garbage rarely, but before its memory limit."""
     return {"GOMEMLIMIT": str(round(MAX_MEMORY_BYTES * read_limit_factor() * 0.9)), "GOGC": "400"}
 
 

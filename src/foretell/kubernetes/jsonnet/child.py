@@ -6,10 +6,9 @@ that can be killed. Starting one takes longer than most programs, so it evaluate
 
 import hashlib
 import json
-import os
 import re
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from pathlib import Path
 from typing import Any, Literal, NoReturn, TypedDict
 
 from foretell.text.lfs import PLACEHOLDER, is_lfs_pointer
@@ -45,6 +44,7 @@ def evaluate(request: JsonnetRequest) -> JsonnetResponse:
         return {"status": "missing library", "text": ""}
 
     missing_names = []
+    read_errors = []
 
     def import_file(directory: str, name: str) -> tuple[str, bytes]:
         if name == "tk" and request["has_tanka_builtins"]:
@@ -52,9 +52,11 @@ def evaluate(request: JsonnetRequest) -> JsonnetResponse:
 
         # Only the files that `program.py` has resolved inside the checkout can be read.
         if path := request["imports"].get(directory.rstrip("/"), {}).get(name):
-            with suppress(OSError), open(os.path.join(request["root"], path), "rb") as file:
-                content = file.read()
+            try:
+                content = Path(request["root"], path).read_bytes()
                 return path, PLACEHOLDER if is_lfs_pointer(content) else content
+            except OSError as error:
+                read_errors.append(error)
 
         # Don't raise: the library reads past the end of an exception's message.
         missing_names.append(name)
@@ -72,6 +74,8 @@ def evaluate(request: JsonnetRequest) -> JsonnetResponse:
         response = {"status": "done", "text": output}
     except RuntimeError as error:
         response = {"status": "invalid program", "text": str(error)}
+    if read_errors:
+        raise read_errors[0]
     return {"status": "missing import", "text": missing_names[0]} if missing_names else response
 
 

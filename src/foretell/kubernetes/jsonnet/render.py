@@ -30,8 +30,8 @@ _MISSING_VARIABLE = re.compile(
 _FROM_QUOTED_CODE_ON = re.compile(r'["(].*')
 _MAX_ERROR_LENGTH = 1500
 _ENTRY_POINT = f"{child.__name__}:evaluate"
-_LIMITS = Limits(timedelta(days=1), MAX_MEMORY_BYTES, 2 * MAX_OUTPUT_BYTES, network=False)
-"""Each call has a timeout of its own. The output is escaped, which can double its size."""
+_LIMITS = Limits(timedelta(days=1), MAX_MEMORY_BYTES, 4 * MAX_OUTPUT_BYTES, network=False)
+"""Each call has a timeout of its own. The output is escaped, which can triple its size."""
 
 
 async def render_program(
@@ -99,7 +99,7 @@ async def _evaluate(
     finally:
         log_tool("jsonnet", monotonic() - started)
 
-    if len(response["text"]) > MAX_OUTPUT_BYTES:
+    if len(response["text"].encode()) > MAX_OUTPUT_BYTES:
         raise OutputTooLarge(
             f"{prefix}: jsonnet printed more than {MAX_OUTPUT_BYTES:,} bytes: reduce its output"
         )

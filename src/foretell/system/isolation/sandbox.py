@@ -49,6 +49,9 @@ FUNCTION_LIMITS: Final = Limits(
 )
 """Limits for one call in `FunctionSandbox`. Comparing two renders of 20 MB takes about 1 GB."""
 
+_LOADED_ON_USE: Final = ("foretell.discovery.", "foretell.kubernetes.", "foretell.terraform.")
+"""Importing one of their modules must have no side effect."""
+
 
 class Isolation(Protocol):
     """Runs functions that parse untrusted content, such as charts and plans.
@@ -192,9 +195,9 @@ class _DataUnpickler(pickle.Unpickler):
 
         A pickle can call an allowed class with any arguments. So none of them may have side effects
         in `__post_init__`. A child may have loaded a tool's package that this process hasn't, so
-        Foretell's own modules are imported. No other module is.
+        those are imported. No other module is.
         """
-        if module.startswith("foretell.") and module not in sys.modules:
+        if module.startswith(_LOADED_ON_USE) and module not in sys.modules:
             with suppress(ImportError):
                 import_module(module)
         value = getattr(sys.modules.get(module), name, None)

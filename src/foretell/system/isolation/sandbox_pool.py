@@ -2,8 +2,8 @@
 
 A child (`sandbox_child.py`) has no inherited environment variables, no network (if the system
 supports that, see `process.describe_network_isolation`) and writes no files unless
-`Limits.file_bytes` allows it. It limits its own memory. This module limits its time, and the
-child's own limit on CPU time ends a loop if this process is gone.
+`Limits.file_bytes` allows it. It limits its own memory, unless it runs Go. This module limits its
+time, and the child's own limit on CPU time ends a loop if this process is gone.
 
 The invariant: a child whose call was interrupted is never reused, or the next call would get its
 late response.
@@ -235,7 +235,11 @@ class _Child:
             header = await self._responses.readexactly(LENGTH_BYTES)
             return await self._responses.readexactly(int.from_bytes(header, "big"))
         except asyncio.IncompleteReadError as error:
-            raise _make_exit_error(await self.process.wait(), task_name, self._limits) from error
+            returncode = await self.process.wait()
+            # This is how native code exits when it reaches the limit of its address space.
+            if returncode in (-signal.SIGABRT, -signal.SIGSEGV) and not self._needs_watching:
+                raise make_memory_error(task_name, self._limits) from error
+            raise _make_exit_error(returncode, task_name, self._limits) from error
 
 
 def _start_process(entry_point: str, limits: Limits, go_env: Mapping[str, str]) -> ChildProcess:
@@ -259,9 +263,6 @@ def _start_process(entry_point: str, limits: Limits, go_env: Mapping[str, str]) 
 def _make_exit_error(returncode: int, task_name: str, limits: Limits) -> ProcessError:
     if returncode == -signal.SIGXCPU:
         return make_time_error(task_name, f"{limits.timeout.total_seconds():g} s of CPU time")
-    if returncode in (-signal.SIGABRT, -signal.SIGSEGV):
-        # This is how native code exits when it runs out of memory.
-        return make_memory_error(task_name, limits)
     return ChildDied(f"the child process that runs {task_name} ended with status {returncode}")
 
 

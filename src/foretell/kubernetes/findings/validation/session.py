@@ -313,9 +313,9 @@ class _Session:
             if read_group_kind(value) != CRD and not await self._client.remove(path):
                 self._server.is_reusable = False
         for path, crd in self._client.stored.items():
-            # An edited one may hide objects in a version that it no longer serves. Without its
-            # content, it equals no other CRD.
-            self._server.crds[path] = crd if self._unchanged_crds else crd | {"spec": {}}
+            # An edited one may hide objects in a version that it no longer serves.
+            never_reused = crd | {"spec": {}}  # no stored CRD equals it
+            self._server.crds[path] = crd if self._unchanged_crds else never_reused
         await self._wait_for_caches(self._kinds & {*LIMIT_KINDS})
 
 
