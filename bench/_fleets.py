@@ -154,11 +154,16 @@ def make_overlays(directory: Path) -> Fleet:
     return Fleet(directory, commands, {"one-app": 1})
 
 
-def make_list(directory: Path, count: int, *, has_charts: bool) -> Fleet:
-    """Return a cluster of listed charts or plain directories. The branch `all` changes each."""
+def make_list(directory: Path, count: int, *, has_charts: bool, unrelated: int = 0) -> Fleet:
+    """Return a cluster of listed charts or plain directories. The branch `all` changes each.
+
+    `unrelated` is the number of other files, which no target reads.
+    """
     apps = [f"app{number}" for number in range(count)]
     paths = {"apps/*": ["east"]}
     files = {"foretell.yaml": dump({"discovery": {"apps": {"paths": paths}}})}
+    for number in range(unrelated):
+        files[f"src/{number // 20}/{number}.{'yaml' if number % 2 else 'py'}"] = f"a: {number}\n"
     edits = []
     for app in apps:
         path = f"apps/{app}/objects.yaml"
@@ -171,6 +176,36 @@ def make_list(directory: Path, count: int, *, has_charts: bool) -> Fleet:
         edits.append((path, "web:1", "web:2"))
     _commit(directory, files, {"all": edits})
     return Fleet(directory, [], {"all": count})
+
+
+def make_programs(directory: Path, count: int) -> Fleet:
+    """Return the objects of `make_list` as Jsonnet programs. The branch `all` changes each."""
+    library = """function(name) [
+      {apiVersion: 'apps/v1', kind: 'Deployment', metadata: {name: name},
+       spec: {template: {spec: {containers: [{name: name, image: 'web:1'}]}}}},
+      {apiVersion: 'v1', kind: 'Service', metadata: {name: name}, spec: {ports: [{port: 80}]}},
+    ]"""
+    files = {"lib/app.libsonnet": library}
+    for number in range(count):
+        code = f"(import '../../lib/app.libsonnet')('app{number}')"
+        files[f"apps/app{number}/main.jsonnet"] = code
+    _commit(directory, files, {"all": [("lib/app.libsonnet", "web:1", "web:2")]})
+    return Fleet(directory, [], {"all": count})
+
+
+def make_operator(directory: Path) -> Fleet:
+    """Return large CRDs and one object. The branches `object` and `crds` change one of the two."""
+    crds = {path: text for path, text in _make_crds().items() if path.startswith("crds/")}
+    files = crds | {
+        "foretell.yaml": dump({"discovery": {"apps": {"paths": {"crds": ["east"]}}}}),
+        "crds/thing.yaml": _make_object("example.test/v1 Thing0", "a", section0={"field0": "old"}),
+    }
+    branches = {
+        "object": [("crds/thing.yaml", "field0", "field1")],
+        "crds": [(path, "field9", "field10") for path in crds],
+    }
+    _commit(directory, files, branches)
+    return Fleet(directory, [], dict.fromkeys(branches, 1))
 
 
 def make_bundle(directory: Path) -> Fleet:

@@ -141,6 +141,7 @@ def run() -> Iterator[Line]:
             yield from _measure_flux(bench, int(count))
         yield from _measure_overlays(bench)
         yield _measure_bundle(bench)
+        yield from _measure_shapes(bench)
         yield _measure_growth(bench, "charts", size=16, has_charts=True)
         yield _measure_growth(bench, "directories", size=32, has_charts=False)
 
@@ -183,6 +184,30 @@ def _measure_bundle(bench: Bench) -> Line:
     unit = bench.run_bare(fleet.path, fleet.commands)
     usage, started = bench.plan(fleet.path, "one-app", fleet.changed_targets["one-app"])
     return Line("fleet-bundle", usage.cpu_seconds / unit, 0.4, _describe(usage, started, unit))
+
+
+def _measure_shapes(bench: Bench) -> Iterator[Line]:
+    """Compare each costly shape of real repositories with a plan that lacks only that shape."""
+
+    def compare(name: str, goal: float, *plans: tuple[_fleets.Fleet, str]) -> Line:
+        shaped, plain = (
+            bench.plan(fleet.path, branch, fleet.changed_targets[branch])[0].cpu_seconds
+            for fleet, branch in plans
+        )
+        note = f"{shaped:.1f} CPU s; without: {plain:.1f} CPU s"
+        return Line(f"fleet-{name}", shaped / plain, goal, note)
+
+    directory = bench.directory
+    small = _fleets.make_list(directory / "small", 1, has_charts=True)
+    large = _fleets.make_list(directory / "large", 1, has_charts=True, unrelated=20_000)
+    yield compare("unrelated-files", 3, (large, "all"), (small, "all"))
+
+    programs = _fleets.make_programs(directory / "programs", 100)
+    manifests = _fleets.make_list(directory / "manifests", 100, has_charts=False)
+    yield compare("jsonnet", 1.5, (programs, "all"), (manifests, "all"))
+
+    operator = _fleets.make_operator(directory / "operator")
+    yield compare("crd-upgrade", 2, (operator, "crds"), (operator, "object"))
 
 
 def _measure_growth(bench: Bench, name: str, *, size: int, has_charts: bool) -> Line:
