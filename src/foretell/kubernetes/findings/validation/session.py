@@ -314,7 +314,7 @@ class _Session:
                 self._server.is_reusable = False
         for path, crd in self._client.stored.items():
             # An edited one may hide objects in a version that it no longer serves.
-            never_reused = crd | {"spec": {}}  # no stored CRD equals it
+            never_reused: KubeObject = crd | {"spec": {}}  # no stored CRD equals it
             self._server.crds[path] = crd if self._unchanged_crds else never_reused
         await self._wait_for_caches(self._kinds & {*LIMIT_KINDS})
 
