@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
@@ -160,7 +160,7 @@ class _RecordingTree:
         )
 
 
-class _CachedUnit(Frozen):
+class _CachedUnit(NamedTuple):
     unit: Unit | None  # None if the revision has no Terragrunt file in the directory
     reads: _RecordingTree
 
