@@ -22,7 +22,7 @@ from pathlib import Path, PurePosixPath
 from typing import Self
 
 from foretell.frozen import Frozen
-from foretell.system.tree import list_entries, scan_entries
+from foretell.system.tree import list_entries
 from foretell.text.decoding import decode_for_search
 from foretell.text.paths import collect_parents
 
@@ -318,15 +318,11 @@ class Changes(Frozen):
 
 def compare_directories(base: Path, head: Path) -> set[str]:
     """Return the files and links that differ, and the empty directories that only one side has."""
-    base_entries = dict(scan_entries(base, ""))
-    head_entries = dict(scan_entries(head, ""))
-    modified = set()
-    for path in base_entries.keys() & head_entries.keys():
-        first, second = f"{base}/{path}", f"{head}/{path}"
-        is_hard_link = base_entries[path] and head_entries[path] and os.path.samefile(first, second)
-        if not (is_hard_link or _is_same_entry(Path(first), Path(second))):
-            modified.add(path)
-    return (base_entries.keys() ^ head_entries.keys()) | modified
+    base_paths = set(list_entries(base, ""))
+    head_paths = set(list_entries(head, ""))
+    common_paths = base_paths & head_paths
+    modified = {path for path in common_paths if not _is_same_entry(base / path, head / path)}
+    return (base_paths ^ head_paths) | modified
 
 
 def _is_same_entry(first: Path, second: Path) -> bool:
