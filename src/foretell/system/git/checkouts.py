@@ -223,8 +223,8 @@ class Checkouts:
         """Return a read-only copy of the work tree, without the files that git ignores.
 
         Unmodified files come from the commit. In the work tree, they may have other line endings,
-        be decrypted or downloaded by a filter, or be missing from a sparse checkout. They're
-        hard links into its checkout, for which `similar` is passed to `check_out`.
+        be decrypted or downloaded by a filter, or be missing from a sparse checkout. The copy
+        has hard links to them. For `similar`, see `check_out`.
         """
         work_tree = await self._find_work_tree(repository)
         edits = await WorkTree(work_tree, self._cache_root.parent, self._env).list_edits()

@@ -2,9 +2,9 @@
 
 A plan needs two checkouts, and reads few of their files. So each file costs as little as possible:
 
-- A file that a similar checkout has already becomes a hard link.
+- Files that are equal in the other checkout become hard links.
 - Git creates the other files as read-only.
-- The seal comes from git's listing, which has a hash of each file. Only a later plan reads them.
+- The seal is made from the hashes in git's listing, so sealing reads no file.
 """
 
 import asyncio
@@ -221,28 +221,22 @@ def _describe(path: str, mode: str, object_id: str) -> str:
 def _read_seal(sha: str, checkout: Path) -> bytes:
     """Return the seal of the files on disk. The length of `sha` identifies git's hash."""
     algorithm = "sha256" if len(sha) == 64 else "sha1"
-    top = f"{checkout}/"
     lines = []
-    pending = [top]
-    while pending:
-        directory = pending.pop()
-        children = list(os.scandir(directory))
-        if not children and directory != top:
-            lines.append(_describe(directory.removeprefix(top), _SUBMODULE, ""))
-        for child in children:
-            if child.is_dir(follow_symlinks=False):
-                pending.append(child.path)
-            else:
-                lines.append(_describe(child.path.removeprefix(top), *_hash_file(child, algorithm)))
+    for path, is_file in tree.scan_entries(checkout, ""):
+        file = f"{checkout}/{path}"
+        if is_file:
+            lines.append(_describe(path, *_hash_file(file, algorithm)))
+        elif os.path.islink(file):
+            target = os.fsencode(os.readlink(file))
+            blob = b"blob %d\0%b" % (len(target), target)
+            lines.append(_describe(path, _LINK, hashlib.new(algorithm, blob).hexdigest()))
+        else:
+            lines.append(_describe(path, _SUBMODULE, ""))
     return cache_entries.digest_lines(lines)
 
 
-def _hash_file(file: os.DirEntry[str], algorithm: str) -> tuple[str, str]:
-    """Return the mode and the object id that git would give a file or a link."""
-    if file.is_symlink():
-        target = os.fsencode(os.readlink(file))
-        return _LINK, hashlib.new(algorithm, b"blob %d\0%b" % (len(target), target)).hexdigest()
-
+def _hash_file(file: str, algorithm: str) -> tuple[str, str]:
+    """Return the mode and the object id that git would give a file."""
     descriptor = os.open(file, os.O_RDONLY | os.O_NONBLOCK)
     try:
         status = os.fstat(descriptor)
