@@ -197,7 +197,7 @@ class _DataUnpickler(pickle.Unpickler):
         in `__post_init__`. A child may have loaded a tool's package that this process hasn't, so
         those are imported. No other module is.
         """
-        if module.startswith(_LOADED_ON_USE) and module not in sys.modules:
+        if module.startswith(_LOADED_ON_USE):  # this also waits for an import in another thread
             with suppress(ImportError):
                 import_module(module)
         value = getattr(sys.modules.get(module), name, None)
