@@ -191,8 +191,10 @@ class AppList:
         files = self._layout.files
         parents = (path, join(path, "helmfile.d"))
         candidates = [path, *(child for parent in parents for child in files.list_children(parent))]
-        found = (file for file in candidates if is_helmfile(file, files.read(file)))
-        return Helmfiles(files, sorted(files.files.intersection(found)))
+        yaml_files = (file for file in candidates if file.endswith((".yaml", ".yml", ".gotmpl")))
+        return Helmfiles(
+            files, [file for file in yaml_files if is_helmfile(file, files.read(file))]
+        )
 
     def _list_files_of_releases(self, entries: Mapping[str, AppPathModel]) -> Iterator[str]:
         for path, entry in entries.items():
