@@ -125,6 +125,19 @@ async def test_a_checkout_has_exactly_the_files_of_its_commit(
     assert repository.git("status", "--porcelain") == "M a"
 
 
+async def test_a_commit_without_files_has_a_checkout_also_after_its_deletion(
+    tmp_path: Path, checkouts: Checkouts
+) -> None:
+    empty = tmp_path / "empty"
+    run_git(tmp_path, "init", "-q", str(empty))
+    run_git(empty, "commit", "-qm", "nothing", "--allow-empty")
+    sha = await checkouts.resolve(empty, "HEAD")
+
+    (await checkouts.check_out(empty, sha)).rmdir()
+
+    assert list((await checkouts.check_out(empty, sha)).iterdir()) == []
+
+
 async def test_a_checkout_is_read_only(repository: GitRepository, checkouts: Checkouts) -> None:
     sha = repository.commit({"dir/a": "1"})
     directory = await checkouts.check_out(repository.directory, sha)

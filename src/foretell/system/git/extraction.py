@@ -220,6 +220,9 @@ def _describe(path: str, mode: str, object_id: str) -> str:
 
 def _read_seal(sha: str, checkout: Path) -> bytes:
     """Return the seal of the files on disk. The length of `sha` identifies git's hash."""
+    if not checkout.is_dir():  # or it would equal the checkout of a commit without files
+        raise NotADirectoryError(checkout)
+
     algorithm = "sha256" if len(sha) == 64 else "sha1"
     lines = []
     for path, is_file in tree.scan_entries(checkout, ""):
