@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
@@ -57,6 +58,13 @@ class CacheLimit(Frozen):
         """
         if self.max_bytes is not None:
             await asyncio.to_thread(_evict, self.cache_dir, self.max_bytes)
+
+    def record_size(self, entry: Path, file_sizes: Iterable[int]) -> None:
+        """Save the size of a new entry from those of its files, so that it's never measured."""
+        if self.max_bytes is not None:
+            name = entry.relative_to(self.cache_dir).as_posix()
+            size = sum(max(size, _MIN_FILE_BYTES) for size in (0, *file_sizes))
+            _write_sizes(self.cache_dir, _read_sizes(self.cache_dir) | {name: size})
 
 
 NO_CACHE_LIMIT: Final = CacheLimit(Path(), None)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.system.cache import CacheLimit
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
 from foretell.system.git.command import list_candidate_refs, parse_refs
@@ -508,6 +509,21 @@ async def test_directories_in_use_are_not_pruned_to_make_room(
         os.utime(directory, (time, time))
     assert await checkouts.prune(timedelta(days=9), max_directories=2) == 2
     assert [directory.exists() for directory in directories] == [True, True, False, False]
+
+
+async def test_a_new_checkout_counts_towards_the_limit_without_being_measured(
+    repository: GitRepository, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr("foretell.system.cache._measure_bytes")
+    limit = CacheLimit(tmp_path / "cache", 100_000)
+    settings = make_settings(cache_dir=limit.cache_dir, chart_roots=[tmp_path])
+    checkouts = CheckoutProvider(make_agent_settings(settings, trusted=False))
+    sha = repository.commit({f"empty/{number}": "" for number in range(25)})
+
+    await checkouts.find(".", repo_url=str(repository.directory), revision=sha, checkout=None)
+
+    with pytest.raises(AgentRejected, match="cache is full"):
+        await limit.evict_if_full()
 
 
 @pytest.mark.slow

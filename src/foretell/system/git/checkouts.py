@@ -102,7 +102,6 @@ class Checkouts:
         self._env = env
         self._extractions = ContentCache(max_bytes=0)  # only running ones: checkouts get pruned
         self._next_prune_at = 0.0
-        self._last_checked: Path | None = None
 
     @classmethod
     def unrestricted(cls, cache_dir: Path) -> Checkouts:
@@ -325,14 +324,11 @@ class Checkouts:
         similar: Path | None = None,
     ) -> None:
         await self._prune_if_due()
-        # Measuring a new checkout is slow, so the two of a plan count as one entry.
-        if similar is None or similar != self._last_checked:
-            await self._cache_limit.evict_if_full()
-        self._last_checked = None if similar else directory
+        await self._cache_limit.evict_if_full()
         # A local path can be a CI runner's or a server's, and the message goes into comments.
         name = str(repository) if isinstance(repository, Url) else "the repository"
         max_bytes = MAX_TREE_BYTES if self._allowed_roots is None else MAX_SERVER_TREE_BYTES
-        await extract_commit(
+        sizes = await extract_commit(
             objects_dir,
             directory,
             similar=similar,
@@ -340,6 +336,7 @@ class Checkouts:
             max_bytes=max_bytes,
             env=self._env,
         )
+        self._cache_limit.record_size(directory, sizes)
 
 
 def _check_within_roots(directory: Path, roots: Sequence[Path]) -> None:

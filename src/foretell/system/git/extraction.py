@@ -45,6 +45,10 @@ class _Entry(NamedTuple):
     size: str
     path: str
 
+    @property
+    def size_bytes(self) -> int:
+        return 0 if self.mode == _SUBMODULE else int(self.size)
+
 
 async def extract_commit(
     objects_dir: Path,
@@ -54,8 +58,8 @@ async def extract_commit(
     repository_name: str,
     max_bytes: int,
     env: Mapping[str, str],
-) -> None:
-    """Create `directory`, whose name is the commit's id.
+) -> list[int]:
+    """Create `directory`, whose name is the commit's id. Return the size of each entry in it.
 
     A checkout in the commit's own repository would be unsafe: its config and attributes could make
     git run arbitrary programs. So the checkout uses a temporary repository that only shares the
@@ -115,6 +119,7 @@ async def extract_commit(
         await _run_in_thread(
             partial(cache_entries.publish, content, directory, read_only=True, seal=known_seal)
         )
+    return [*(entry.size_bytes for entry in entries), *(0 for _ in directories)]
 
 
 def find_checkout(directory: Path) -> bool:
@@ -151,7 +156,7 @@ def _check_limits(entries: Sequence[_Entry], commit_name: str, max_bytes: int) -
             "Move files that aren't deployed to a submodule"
         )
 
-    sizes = [(int(entry.size), entry.path) for entry in entries if entry.mode != _SUBMODULE]
+    sizes = [(entry.size_bytes, entry.path) for entry in entries]
     total_bytes = sum(size for size, _ in sizes)
     if total_bytes > max_bytes:
         largest_bytes, largest = max(sizes)
