@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 INVISIBLE = re.compile(
-    "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\ud800-\udfff\u061c\u180e\u200b\u200e\u200f\u2028-\u202e"
+    # A search is several times faster if the pattern starts with one set of characters.
+    "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\ud800-\udfff\u061c\u180e\u200b-\u200f\u2028-\u202e"
     "\u2060-\u206f\u115f\u1160\u3164\ufeff\ufff9-\ufffb\uffa0\U000e0000-\U000e0fff]"
-    "|(?<=[ -~])[\u200c\u200d]|[\u200c\u200d](?=[ -~])"
+    "(?:(?<![\u200c\u200d])|(?<=[ -~].)|(?=[ -~]))"
 )
 """Control characters except tab and newline, lone surrogates, and zero-width characters.
 
