@@ -19,9 +19,10 @@ from foretell.kubernetes.ci_scripts.command_parser import (
     remove_test_jobs,
 )
 from foretell.kubernetes.ci_scripts.deploy_commands import select_deploy_commands
-from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, open_checkout
 from foretell.kubernetes.sources.problems import DeployCommand
 from foretell.kubernetes.sources.specs import Release
+from foretell.text.memo import remember_texts
 from foretell.text.nested import get_field
 from foretell.text.paths import find_reachable, join
 from foretell.text.stages import is_production, rank_stage
@@ -101,7 +102,7 @@ class CiCommands(Frozen):
 
 def read_ci_commands(root: Path) -> CiCommands:
     """Search the checkout `root` for helm commands."""
-    return CiCommands.find(RepositoryFiles([root]))
+    return CiCommands.find(RepositoryFiles([open_checkout(root)]))
 
 
 def find_ci_settings(chart: ChartCommands, release: Release) -> CiSettings:
@@ -180,7 +181,7 @@ def _omit_other_releases(
 
 def may_set_in_file(root: Path, directory: str, chart_name: str, key: tuple[str, ...]) -> bool:
     """Return whether a CI command passes a values file that has a key, or that isn't in git."""
-    files = RepositoryFiles([root])
+    files = RepositoryFiles([open_checkout(root)])
     for command in CiCommands.find(files).select(directory, chart_name).commands:
         for pattern in command.options.get("--values", ()):
             # The command can run in any directory, so compare only file names.
@@ -313,19 +314,28 @@ def _find_named_files(
 ) -> Iterator[str]:
     """Yield the scripts, local actions and included YAML files that a CI file names."""
     if not _SCRIPT.fullmatch(caller) or _ENTRY_POINT.fullmatch(caller):
-        words = {join(word.lstrip("/")) for word in _WORD.findall(text)}
-        words |= {word + action for word in words for action in _ACTIONS}
-        for path in words & files.files:
+        for path in _list_possible_paths(text) & files.files:
             if _SCRIPT.fullmatch(path) or path.endswith((".yaml", ".yml")):
                 yield path
 
-    for word in list_path_patterns(text):
-        # A leading variable is usually the top of the repository, or the caller's directory.
-        pattern = word.removeprefix("*/").lstrip("/")
-        if not posixpath.splitext(pattern)[0].strip("*/."):
-            continue  # a bare variable would match every script
-        for directory in {"", posixpath.dirname(caller)}:
+    for directory in {"", posixpath.dirname(caller)}:
+        for pattern in _list_script_patterns(text):
             yield from _match_paths(join(directory, pattern), scripts)
+
+
+@remember_texts(1_000_000)  # each check of a plan lists the CI files again
+def _list_possible_paths(text: str) -> frozenset[str]:
+    """Return each word as a path, and as the directory of an action."""
+    words = frozenset(join(word.lstrip("/")) for word in set(_WORD.findall(text)))
+    return words | {word + action for word in words for action in _ACTIONS}
+
+
+@remember_texts(1_000_000)
+def _list_script_patterns(text: str) -> frozenset[str]:
+    # A leading variable is usually the top of the repository, or the caller's directory.
+    patterns = (word.removeprefix("*/").lstrip("/") for word in list_path_patterns(text))
+    # A bare variable would match every script.
+    return frozenset(pattern for pattern in patterns if posixpath.splitext(pattern)[0].strip("*/."))
 
 
 def _match_paths(pattern: str, paths: frozenset[str]) -> Iterable[str]:

@@ -140,10 +140,16 @@ class RepositoryFiles:
         return paths
 
 
+@lru_cache(maxsize=2)
+def open_checkout(root: Path) -> RevisionTree:
+    """Return the files of a checkout. The result is cached, so it must not change."""
+    return RevisionTree(root)
+
+
 @lru_cache(maxsize=1)
 def open_checkouts(base: Path, head: Path) -> RepositoryFiles:
-    """Return the files of two checkouts. The result is cached, so they must not change."""
-    return RepositoryFiles([base, head])
+    """Like `open_checkout`, for the two checkouts of a change."""
+    return RepositoryFiles([open_checkout(base), open_checkout(head)])
 
 
 def is_within(path: str, directories: Container[str]) -> bool:
