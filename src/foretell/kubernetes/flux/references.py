@@ -60,7 +60,8 @@ def list_changed_gates(candidate: RenderedObject) -> list[str]:
     """Return the feature gates for which an object gives a controller the non-default value."""
     if candidate.kind not in ("Deployment", "FluxInstance"):
         return []
-    if not _CHANGED_GATE.search(candidate.text):
+    text = candidate.text
+    if not (any(gate in text for gate in WORDS_BY_GATE) and _CHANGED_GATE.search(text)):
         return []
     # A patch is YAML in a string, so it still has its comments.
     text = _COMMENT.sub("", "\n".join(find_strings(candidate.value.get("spec"))))

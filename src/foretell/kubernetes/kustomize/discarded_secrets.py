@@ -30,7 +30,8 @@ _DATA_FIELDS = ("data", "stringData")
 
 def may_define_secret(content: bytes) -> bool:
     """Quickly check whether a file may have a Secret, its generator or a patch for one."""
-    return _DEFINES_SECRET.search(decode_for_search(content)) is not None
+    text = decode_for_search(content)
+    return "ecret" in text and _DEFINES_SECRET.search(text) is not None
 
 
 def list_discarded_secrets(files: Mapping[str, bytes], rendered: Sequence[Any]) -> list[KubeObject]:

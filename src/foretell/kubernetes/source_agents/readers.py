@@ -34,6 +34,7 @@ from foretell.kubernetes.sources.problems import FluxCheck, RaisedError, RenderP
 from foretell.kubernetes.sources.specs import DeploySpec, find_placeholders
 from foretell.reasons import Reason
 from foretell.system.cache_keys import encode
+from foretell.text.memo import remember_texts
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2
 """Limits all specs together, because each has its own copy of the values that it refers to."""
@@ -115,6 +116,11 @@ def wraps_deployer(manifest: RenderedObject) -> bool:
         return False  # it only has patches for the Kustomization of the cluster's own directory
     if manifest.group.endswith("kyverno.io") and "generate:" not in text:
         return False  # the policy only validates or patches such objects
+    return _has_deployer_template(text)
+
+
+@remember_texts(8_000_000)  # each step of a walk asks again
+def _has_deployer_template(text: str) -> bool:
     if not _SOURCE_FIELD.search(text):
         return False
     groups_and_kinds = set(_NESTED_TYPE_FIELD.findall(text))

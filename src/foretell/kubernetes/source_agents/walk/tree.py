@@ -112,6 +112,7 @@ class Tree:
         finder: None if the changed files are unknown.
         roots: The sources that the target's config names.
         nodes: Level by level, starting with those of the roots.
+        dropped: The other children of replaced nodes. They're only kept to read them just once.
     """
 
     side: WalkSide
@@ -119,6 +120,7 @@ class Tree:
     roots: Sequence[ObjectSource]
     nodes: Sequence[Node]
     definitions: Definitions = field(default_factory=Definitions)
+    dropped: Sequence[Node] = ()
 
     @property
     def context(self) -> RenderContext:
@@ -191,22 +193,23 @@ async def add_own_repositories(tree: Tree, references: Sequence[FluxReference]) 
 async def _rebuild(tree: Tree, definitions: Definitions) -> Tree:
     """Follow the deployers from the roots with these definitions, and admit each complete spec."""
     reusable = {}
-    for node in tree.nodes:
-        if node.is_waiting:  # it has no render to lose, so read it after any new definition
+    for node in (*tree.dropped, *tree.nodes):
+        # A waiting node has no render to lose, so read it after any new definition.
+        if node.is_waiting and node.is_incomplete:
             is_valid = definitions is tree.definitions
         else:
             is_valid = not definitions.have_changed(node.references, since=tree.definitions)
         if node.source.deployer and is_valid:
             reusable[node.source.deployer] = node
 
-    tree = replace(tree, definitions=definitions)
-    nodes = await _follow_deployers(tree, reusable)
-    return await admit(replace(tree, nodes=nodes), SpecReadiness.COMPLETE)
+    tree = await _follow_deployers(replace(tree, definitions=definitions), reusable)
+    return await admit(tree, SpecReadiness.COMPLETE)
 
 
-async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node]) -> list[Node]:
-    """Return the nodes that can be reached from the roots, level by level."""
+async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node]) -> Tree:
+    """Return the tree of the nodes that can be reached from the roots."""
     nodes: list[Node] = []
+    dropped: list[Node] = []
     followed = set[tuple[str, str]]()
     level = tree.nodes[: len(tree.roots)]
     while level:
@@ -234,7 +237,9 @@ async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node])
                 inherited = parent.references | parent.ancestor_references
                 level.append(replace(child, ancestor_references=inherited))
                 followed.add((deployer.cluster, deployer.text))
-    return nodes
+            else:
+                dropped.append(child)
+    return replace(tree, nodes=nodes, dropped=dropped)
 
 
 def _list_deployers(node: Node) -> list[RenderedObject]:
