@@ -178,6 +178,23 @@ class ApiServers(Service):
         self._running: dict[Path, _RunningServer] = {}
         self._failures: dict[Path, _StartFailure] = {}
         self._idle_timer: asyncio.Task[None] | None = None
+        self._early_start: asyncio.Task[None] | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no server is running or starting."""
+        is_starting = self._early_start is not None and not self._early_start.done()
+        return not (self._running or self._lock.locked() or is_starting)
+
+    def start_early(self, kube_version: str) -> None:
+        """Download and start a server in the background, so that its first borrower waits less."""
+        if self.is_idle:
+            self._early_start = asyncio.create_task(self._borrow_and_return(kube_version))
+
+    async def _borrow_and_return(self, kube_version: str) -> None:
+        with suppress(CannotStart):  # the failure is remembered for the first borrower
+            async with self.borrow(kube_version):
+                pass
 
     @asynccontextmanager
     async def borrow(self, kube_version: str) -> AsyncIterator[ApiServer]:
@@ -200,6 +217,8 @@ class ApiServers(Service):
 
     async def aclose(self) -> None:
         """Stop all servers, and delete their data."""
+        if self._early_start:  # first, because it restarts the timer
+            await _cancel([self._early_start])
         if self._idle_timer:
             await _cancel([self._idle_timer])
         await self._stop_all()

@@ -5,6 +5,7 @@ import base64
 import json
 import socket
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -659,6 +660,27 @@ def test_equal_edits_in_other_namespaces_need_no_server(validate: Validate) -> N
         patch.delenv("KUBEBUILDER_ASSETS")
         (finding,) = Validate(validate.runner, offline).find([move(before)], [move(after)])
     assert (finding.severity, finding.object) == ("fails", "Deployment/farm/web")
+
+
+@pytest.mark.parametrize("is_borrowed", [True, False])
+async def test_an_early_start_serves_the_first_borrower_or_ends_with_the_plan(
+    api_server_tools: Path, monkeypatch: pytest.MonkeyPatch, *, is_borrowed: bool
+) -> None:
+    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
+    ended: list[str] = []
+    monkeypatch.setattr("foretell.system.isolation.process.log_tool", lambda n, _: ended.append(n))
+    tasks = asyncio.all_tasks()
+
+    async with aclosing(ApiServers(Toolchain(Settings(download_tools=False)))) as servers:
+        servers.start_early("")
+        servers.start_early("")
+        await asyncio.sleep(0.5)
+        if is_borrowed:
+            async with servers.borrow("") as server:
+                assert server.version
+
+    assert sorted(ended) == ["etcd", "kube-apiserver"]
+    assert asyncio.all_tasks() == tasks
 
 
 def test_it_works_with_the_sandbox_of_a_server(validate: Validate) -> None:

@@ -1,6 +1,7 @@
 """No tool runs for nothing, and the report is the same as if it had."""
 
 import json
+import re
 from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,6 +14,7 @@ from foretell.kubernetes.helm.client import get_helm, inspect_helm
 from foretell.kubernetes.kustomize import renderer
 from foretell.kubernetes.kustomize.build import ROOT_FILE, KustomizeBuild
 from foretell.kubernetes.kustomize.cli import run_kustomize
+from foretell.kubernetes.source_agents.walk import tree
 from foretell.system import cache_entries
 from foretell.system.api_server import ApiServers, CannotStart
 from foretell.system.cache_keys import encode
@@ -215,8 +217,30 @@ async def run_in_turn(_: object, function: Any, *args: Any, **kwargs: Any) -> An
     return function(*args, **kwargs)
 
 
+async def test_the_siblings_of_fluxs_own_kustomization_are_not_read_after_each_render(
+    planner: Planner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read = Counter[str]()
+    read_specs = tree._read_specs
+
+    async def count(side: Any, deployers: Any) -> Any:
+        read.update(deployer.name for deployer in deployers)
+        return await read_specs(side, deployers)
+
+    monkeypatch.setattr(tree, "_read_specs", count)
+    await planner.commit(make_cluster(), {MANIFEST: BLUE}, path="clusters/prod")
+    assert read["web"] == 4, "on each side, once in the directory, and once as Flux renders it"
+
+
 @pytest.fixture
-def dry_runs(monkeypatch: pytest.MonkeyPatch) -> list[object]:
+def early_starts(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    versions: list[str] = []
+    monkeypatch.setattr(ApiServers, "start_early", lambda _, version: versions.append(version))
+    return versions
+
+
+@pytest.fixture
+def dry_runs(monkeypatch: pytest.MonkeyPatch, early_starts: list[str]) -> list[object]:
     """Turn validation on, and record the dry runs instead of starting a server."""
     recorded: list[object] = []
 
@@ -269,6 +293,42 @@ async def test_the_api_server_starts_only_if_it_could_refuse_something(
     files = make_cluster() | others | {MANIFEST: text}
     await plan_with_validation(planner, files, {MANIFEST: text.replace(*edit)})
     assert bool(dry_runs) == starts
+
+
+@pytest.mark.parametrize(
+    ("kind", "edit", "starts"),
+    [
+        ("apps/v1/Deployment", ("80", "81"), True),
+        ("apps/v1/Deployment", ("web:1", "web:2"), False),
+        ("example.com/v1/Queue", ("80", "81"), False),
+    ],
+)
+async def test_the_api_server_starts_during_the_walk_only_if_a_dry_run_follows(
+    planner: Planner,
+    dry_runs: list[object],
+    early_starts: list[str],
+    *,
+    kind: str,
+    edit: tuple[str, str],
+    starts: bool,
+) -> None:
+    api, _, name = kind.rpartition("/")
+    pod = {"containers": [{"name": "main", "image": "web:1", "ports": [{"containerPort": 80}]}]}
+    text = write_object(api, name, {"template": {"spec": pod}})
+    files = make_cluster() | {MANIFEST: text}
+    await plan_with_validation(planner, files, {MANIFEST: text.replace(*edit)})
+    assert bool(early_starts) == bool(dry_runs) == starts
+
+
+async def test_a_dry_run_gets_only_the_part_of_a_crd_that_its_objects_reach(
+    planner: Planner, dry_runs: list[object], early_starts: list[str]
+) -> None:
+    queue = "{apiVersion: example.com/v1, kind: Queue, metadata: {name: q}, field7: %s}"
+    files = make_cluster() | {"clusters/prod/c.yaml": CRD, MANIFEST: queue % "a"}
+    await plan_with_validation(planner, files, {MANIFEST: queue % "7"})
+    fields = set(re.findall(r"field\d+", encode(dry_runs)))
+    assert fields == {"field0", "field7"}, "the first one stays in any case"
+    assert early_starts
 
 
 FOR_CRDS = {"apiGroups": ["apiextensions.k8s.io"]}

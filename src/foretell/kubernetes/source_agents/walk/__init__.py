@@ -29,6 +29,7 @@ The other modules each compute one thing, and keep no state:
     local_charts.py        the unchanged charts that a directory's HelmReleases deploy
     own_repositories.py    the undefined GitRepositories that are this repository
     cluster_facts.py       the CRDs, clusters and variables that change other renders
+    early_start.py         whether the API server can start beside the remaining renders
     pairing.py             the counterpart of each source on the other side
     result.py              the final pairs, with data for masking (`values.py`) and for the checks
 """

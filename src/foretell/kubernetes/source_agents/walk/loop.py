@@ -19,6 +19,7 @@ from foretell.kubernetes.source_agents.pairs import DeployerKey, ObjectSource, R
 from foretell.kubernetes.source_agents.render import render_source, run_batches
 from foretell.kubernetes.source_agents.side import WalkSide
 from foretell.kubernetes.source_agents.walk.cluster_facts import ClusterFacts
+from foretell.kubernetes.source_agents.walk.early_start import start_api_server_if_needed
 from foretell.kubernetes.source_agents.walk.inputs import find_hidden_inputs, find_indirect_changes
 from foretell.kubernetes.source_agents.walk.own_repositories import (
     list_own_repositories,
@@ -146,6 +147,9 @@ async def _walk(
     state = WalkState(request, await start_trees(roots, facts.apply(sides), finder), facts)
 
     while not (stops_if_affected and state.affected):
+        if not (state.pending or state.waiting):
+            start_api_server_if_needed(state)
+
         if selected := await select_sources(state):
             state = replace(state, reasons={**state.reasons, **selected})
         elif state.pending:
