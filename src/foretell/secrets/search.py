@@ -13,12 +13,15 @@ import math
 import re
 import unicodedata
 from base64 import b64encode
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property
 from typing import Final
 
 import re2
 
 from foretell.secrets.randomness import UUID
+from foretell.text.memo import remember_texts
 
 Span = tuple[int, int]
 """The (start, end) offsets of a substring, as in a slice."""
@@ -46,6 +49,8 @@ _TO_URL_SAFE_BASE64 = str.maketrans("+/", "-_")
 _MAX_RE2_BYTES: Final = 256 * 1024 * 1024
 _MAX_RE2_PATTERNS: Final = 10_000
 _MAX_PREFIX_LENGTH: Final = 12
+_CHARS_PER_COMPILED_FORM: Final = 100
+"""The window passes about this many characters in the time that RE2 compiles one prefix."""
 
 # An attacker can craft a text that resembles many long secrets. To limit the time, each search has
 # a budget of compared characters, which grows with the length of the text.
@@ -85,29 +90,36 @@ def get_whole_line(secret: str) -> str | None:
 class SecretIndex:
     """Finds copies of the given secrets, and of each long line of a multiline secret.
 
-    Most texts contain no secret, so one RE2 pass first checks for the prefix of any form. If there
-    is one, a window slides over the text. Wherever it equals a prefix, a substring is taken for
+    A window slides over the text. Wherever it equals the prefix of a form, a substring is taken for
     each length that forms with this prefix have, and is looked up in the sets of forms.
+
+    Most texts contain no secret, and one RE2 pass over the prefixes shows that much faster. But
+    it's slow to compile, and many indexes only get a few short texts. So it's used once it pays.
     """
 
     def __init__(self, secrets: Collection[str]) -> None:
         self._lines = set(filter(None, map(get_whole_line, secrets)))
-        secrets = [secret for secret in secrets if get_whole_line(secret) is None]
+        forms = [_list_forms(secret) for secret in secrets if get_whole_line(secret) is None]
+        self._literal = set[str]().union(*(literal for literal, _ in forms))
+        self._base64 = set[str]().union(*(base64 for _, base64 in forms))
+        self._forms = (self._literal | self._base64) - {""}
 
-        self._literal = {form for secret in secrets for form in _list_plain_forms(secret)}
-        self._literal |= {form for secret in secrets for form in _list_hex_forms(secret)}
-        self._base64 = {form for secret in secrets for form in _list_base64_forms(secret)}
-        forms = (self._literal | self._base64) - {""}
+        self._window_length = min(min(map(len, self._forms), default=0), _MAX_PREFIX_LENGTH)
+        self._lengths_by_prefix = defaultdict[str, set[int]](set)
+        for form in self._forms:
+            self._lengths_by_prefix[form[: self._window_length]].add(len(form))
+        self._searched_chars = 0
 
-        prefixes = {form[:_MAX_PREFIX_LENGTH] for form in forms}
-        self._window_length = min(map(len, prefixes), default=0)
-        self._lengths_by_prefix: dict[str, set[int]] = {}
-        for form in forms:
-            self._lengths_by_prefix.setdefault(form[: self._window_length], set()).add(len(form))
+    @cached_property
+    def _prefilter(self) -> PatternSet | None:
+        prefixes = {form[:_MAX_PREFIX_LENGTH] for form in self._forms}
+        return PatternSet(map(re2.escape, prefixes)) if len(prefixes) <= _MAX_RE2_PATTERNS else None
 
-        self._prefilter: PatternSet | None = None  # without it, every text is searched in full
-        if len(prefixes) <= _MAX_RE2_PATTERNS:
-            self._prefilter = PatternSet(map(re2.escape, prefixes))
+    def _may_have_secret(self, text: str) -> bool:
+        self._searched_chars += len(text)
+        if self._searched_chars < _CHARS_PER_COMPILED_FORM * len(self._forms):
+            return True
+        return self._prefilter is None or bool(self._prefilter.find_matching(text))
 
     def find_spans(self, text: str) -> Iterator[Span]:
         """Yield the spans of secrets, which may overlap.
@@ -116,7 +128,7 @@ class SecretIndex:
         """
         if self._lines:
             yield from self._find_lines(text)
-        if self._prefilter and not self._prefilter.find_matching(text):
+        if not (self._forms and self._may_have_secret(text)):
             return
 
         budget = _MIN_BUDGET + _BUDGET_PER_CHARACTER * len(text)
@@ -212,7 +224,14 @@ def _is_inside_word(text: str, start: int, end: int) -> bool:
 
 def list_encoded_forms(secret: str) -> set[str]:
     """Return the substrings that reveal a secret: as is, escaped, in hex and in base64."""
-    return {*_list_plain_forms(secret), *_list_hex_forms(secret), *_list_base64_forms(secret)}
+    return set[str]().union(*_list_forms(secret))
+
+
+@remember_texts(500_000)  # each application of a cluster has the same shared secrets
+def _list_forms(secret: str) -> tuple[frozenset[str], frozenset[str]]:
+    """Return the literal forms, and those in base64."""
+    literal = frozenset((*_list_plain_forms(secret), *_list_hex_forms(secret)))
+    return literal, frozenset(_list_base64_forms(secret))
 
 
 def _list_plain_forms(secret: str) -> Iterator[str]:

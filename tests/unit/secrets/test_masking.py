@@ -1,6 +1,7 @@
 import base64
 import html
 import json
+from unittest.mock import Mock
 from urllib.parse import quote, quote_plus
 
 import pytest
@@ -8,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
+from foretell.secrets import search
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.common_values import is_common_value
 from foretell.secrets.masking import Secrets, mask_credentials
@@ -575,6 +577,19 @@ def test_the_data_of_a_secret_manifest_is_masked() -> None:
 def test_masks_secrets_beyond_the_limit_of_the_prefilter() -> None:
     secrets = Secrets(values=[f"{number}-canary" for number in range(11_000)])
     assert secrets.mask_text("a 10999-canary b") == "a *** b"
+
+
+def test_the_prefilter_is_compiled_only_for_much_text_and_masks_the_same(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    compiled = Mock(wraps=search.PatternSet)
+    monkeypatch.setattr(search, "PatternSet", compiled)
+    secrets = Secrets(values=["plum&harbor-7731"])
+    text, masked = "a plum%26harbor-7731 b plum&harbor-77", "a *** b plum&harbor-77"
+
+    assert (secrets.mask_text(text), compiled.call_count) == (masked, 0)
+    assert secrets.mask_text("word " * 1000) == "word " * 1000
+    assert (secrets.mask_text(text), compiled.call_count) == (masked, 1)
 
 
 def test_a_long_secret_is_masked() -> None:
