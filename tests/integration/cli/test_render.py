@@ -1,11 +1,13 @@
 """`foretell render`."""
 
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import yaml
 
 from foretell.cli.app import run
+from foretell.kubernetes.source_agents.compare import comparer
 from tests.support.argocd.small_fleet import INVENTORY, application
 from tests.support.canary import assert_absent
 from tests.support.git import GitRepository
@@ -35,6 +37,22 @@ def test_secrets_are_masked_unless_asked_for(capsys: pytest.CaptureFixture[str])
     assert_absent(CANARY, output)
     assert run(["render", "eu-1/shop", "--revision", "HEAD", "--show-secrets"]) == 0
     assert CANARY in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_another_application_is_only_searched_for_its_secrets(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    compared = AsyncMock(wraps=comparer._compare_application)
+    monkeypatch.setattr(comparer, "_compare_application", compared)
+    Path("spare/config.yaml").write_text(manifest("ConfigMap", "spare", data={"copy": CANARY}))
+
+    assert run(["render", "spare"]) == 0
+
+    assert [call.args[1].name for call in compared.call_args_list] == ["spare"]
+    output = capsys.readouterr().out
+    assert "copy: " in output
+    assert_absent(CANARY, output)
 
 
 @pytest.mark.slow

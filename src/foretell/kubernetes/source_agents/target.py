@@ -186,6 +186,7 @@ def make_open_target[C: BaseModel](
         has_guessed_values=(dispatch.current or dispatch.side).guesses.has_guessed_values,
         assumed_aliases=dispatch.side.guesses.assumed_aliases,
         application=dispatch.application,
+        only_application=walk.only_application,
         listed_applications=tuple(application.name for application in dispatch.applications),
         own_path=hints.own_path,
         enforcing_deployments=hints.enforcing_deployments,

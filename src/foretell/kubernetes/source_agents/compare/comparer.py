@@ -139,7 +139,7 @@ class ApplicationComparer(Frozen):
         )
         outcomes = {application.name: UNAFFECTED for application in applications}
         all_diffs: list[ClusterDiff] = []
-        for application in affected:
+        for application in filter(self._is_requested, affected):
             secrets = common_secrets.union(shared_secrets.get(application.name, ()))
             outcome, diffs = await _compare_application(
                 comparer, application, secrets, is_only_one=len(applications) == 1
@@ -181,6 +181,11 @@ class ApplicationComparer(Frozen):
         if omits_cluster:
             del applications[NO_APPLICATION]
         return list(applications.values())
+
+    def _is_requested(self, application: ApplicationObjects) -> bool:
+        """`foretell render web` needs the other applications only for their secrets."""
+        name = self.target.request.only_application
+        return name is None or name in application.name.split("/")
 
     def _may_change(self, application: ApplicationObjects) -> bool:
         """Return False only if it's proven that the application can't change."""

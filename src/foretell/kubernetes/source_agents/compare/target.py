@@ -23,6 +23,7 @@ class CompareRequest(Frozen):
         has_guessed_values: Nothing states which values the deployment passes to its chart.
         assumed_aliases: The URLs that are only guessed to be the planned repository.
         application: The only application to report, or "".
+        only_application: For `foretell render`: see `WalkRequest`. The others aren't compared.
         listed_applications: The applications that the inventory lists as resources.
         own_path, enforcing_deployments, shown_files: See `RoundHints`.
         placeholders: The texts that the renderer got in place of secrets.
@@ -38,6 +39,7 @@ class CompareRequest(Frozen):
     has_guessed_values: bool
     assumed_aliases: tuple[str, ...]
     application: str
+    only_application: str | None
     listed_applications: tuple[str, ...]
     own_path: str
     enforcing_deployments: tuple[str, ...]
