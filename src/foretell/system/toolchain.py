@@ -10,6 +10,7 @@ import hashlib
 import os
 import platform
 import sys
+from collections import defaultdict
 from contextlib import suppress
 from datetime import timedelta
 from functools import cached_property
@@ -178,7 +179,7 @@ class Toolchain(Service):
             KUSTOMIZE: settings.kustomize,
             OPA: settings.opa,
         }
-        self._lock = asyncio.Lock()
+        self._download_locks = defaultdict[Path, asyncio.Lock](asyncio.Lock)
         self._tool_by_shim: dict[Path, Path] = {}
         self._version_by_path: dict[Path, str] = {}
         self._failures: dict[ExternalTool, _DownloadFailure] = {}
@@ -222,7 +223,7 @@ class Toolchain(Service):
         pin, path = self._locate_pinned(tool, variant)
         self._version_by_path[path] = pin.version
         if not cache_entries.find(path):
-            async with self._lock:
+            async with self._download_locks[path]:
                 if not cache_entries.find(path):  # another task may have downloaded it meanwhile
                     await self._download(tool, pin, path)
         return path
