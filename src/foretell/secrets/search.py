@@ -116,9 +116,6 @@ class SecretIndex:
         return PatternSet(map(re2.escape, prefixes)) if len(prefixes) <= _MAX_RE2_PATTERNS else None
 
     def _may_have_secret(self, text: str) -> bool:
-        self._searched_chars += len(text)
-        if self._searched_chars < _CHARS_PER_COMPILED_FORM * len(self._forms):
-            return True
         return self._prefilter is None or bool(self._prefilter.find_matching(text))
 
     def find_spans(self, text: str) -> Iterator[Span]:
@@ -128,7 +125,9 @@ class SecretIndex:
         """
         if self._lines:
             yield from self._find_lines(text)
-        if not (self._forms and self._may_have_secret(text)):
+        self._searched_chars += len(text)
+        prefilter_pays = self._searched_chars >= _CHARS_PER_COMPILED_FORM * len(self._forms)
+        if not self._forms or (prefilter_pays and not self._may_have_secret(text)):
             return
 
         budget = _MIN_BUDGET + _BUDGET_PER_CHARACTER * len(text)
@@ -137,7 +136,8 @@ class SecretIndex:
             end = start + len(candidate)
             budget -= _COMPARISON_OVERHEAD + len(candidate)
             if budget < 0:
-                yield 0, len(text)
+                if self._may_have_secret(text):  # the result mustn't depend on earlier searches
+                    yield 0, len(text)
                 return
 
             if candidate in self._literal:

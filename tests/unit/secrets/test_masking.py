@@ -592,6 +592,12 @@ def test_the_prefilter_is_compiled_only_for_much_text_and_masks_the_same(
     assert (secrets.mask_text(text), compiled.call_count) == (masked, 1)
 
 
+def test_a_harmless_text_that_exhausts_the_search_stays_readable_without_the_prefilter() -> None:
+    similar = ["-" * 10 + "ab" + "c" * (1000 + extra) for extra in range(60)]
+    index = search.SecretIndex(["hunter2x", *similar])
+    assert list(index.find_spans("-" * 200 + " filler" * 200)) == []
+
+
 def test_a_long_secret_is_masked() -> None:
     long = "".join(f"{number:x}+" for number in range(1000))
     assert (
