@@ -320,6 +320,18 @@ async def test_the_api_server_starts_during_the_walk_only_if_a_dry_run_follows(
     assert bool(early_starts) == bool(dry_runs) == starts
 
 
+async def test_an_object_that_two_sources_define_starts_no_api_server(
+    planner: Planner, dry_runs: list[object], early_starts: list[str]
+) -> None:
+    role = "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: r%s}}\n"
+    pod = {"containers": [{"name": "main", "image": "web:1"}]}
+    workload = write_object("apps/v1", "Deployment", {"template": {"spec": pod}})
+    text = f"{role % ''}---\n{workload}"
+    files = make_cluster() | {"clusters/prod/r.yaml": role % ", labels: {a: b}", MANIFEST: text}
+    await plan_with_validation(planner, files, {MANIFEST: text.replace("web:1", "web:2")})
+    assert (early_starts, dry_runs) == ([], [])
+
+
 async def test_a_dry_run_gets_only_the_part_of_a_crd_that_its_objects_reach(
     planner: Planner, dry_runs: list[object], early_starts: list[str]
 ) -> None:

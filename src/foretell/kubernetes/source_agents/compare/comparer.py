@@ -183,7 +183,7 @@ class ApplicationComparer(Frozen):
         return list(applications.values())
 
     def _is_requested(self, application: ApplicationObjects) -> bool:
-        """`foretell render web` needs the other applications only for their secrets."""
+        """`foretell render web` needs only the secrets of the others, and drops their outcomes."""
         name = self.target.request.only_application
         return name is None or name in application.name.split("/")
 

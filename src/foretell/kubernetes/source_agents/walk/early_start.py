@@ -22,8 +22,11 @@ def start_api_server_if_needed(state: WalkState) -> None:
     if not (servers and servers.is_idle and state.affected and state.finder):
         return
 
-    current = {old.key: old for old in list_objects(state.pairs.base)}
-    if any(_changes_more_than_texts(current.get(new.key), new) for new in _list_served(state)):
+    base = list_objects(state.pairs.base)
+    current = {old.key: old for old in base}
+    definitions = {(old.key, old.text) for old in base}  # several sources may define one object
+    edited = (new for new in _list_served(state) if (new.key, new.text) not in definitions)
+    if any(_changes_more_than_texts(current.get(new.key), new) for new in edited):
         with explain_tools("to let an API server validate the change"):
             servers.start_early(context.settings.kube_version or "")
 
@@ -43,6 +46,6 @@ def _changes_more_than_texts(old: RenderedObject | None, new: RenderedObject) ->
     """A new text may be harmless (`validation/harmless.py`), or random. Any other edit is tried."""
     if old is None:
         return True
-    paths = () if old.text == new.text else find_differences(old.value, new.value)
+    paths = find_differences(old.value, new.value)
     values = (get_at(version.value, path) for path in paths for version in (old, new))
     return not all(isinstance(value, str) for value in values)
