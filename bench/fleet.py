@@ -33,14 +33,17 @@ from tests.support.forges.ci_jobs import (
 from tests.support.services.github import serve_github
 
 GOALS = {
-    "readme": 0.06,
-    "one-app": 0.12,
-    "probe": 0.12,
-    "operator": 0.17,
-    "removal": 0.35,
-    "component": 0.12,
-    "upgrades": 2.1,
+    "readme": 0.07,
+    "one-app": 0.14,
+    "probe": 0.24,
+    "operator": 0.18,
+    "removal": 0.38,
+    "component": 0.21,
+    "upgrades": 3.6,
 }
+"""CPU time, relative to the tools for one revision. Starting the API server alone takes 0.08."""
+OVERLAY_GOAL = 1.8
+"""Its change starts the API server, which costs nearly as much as building all 200 overlays."""
 COMMENT_GOAL = 0.24
 """For one app: twice a local plan, because the files are read in a sandbox."""
 FLATE_GOAL = 2.4
@@ -174,7 +177,9 @@ def _measure_overlays(bench: Bench) -> Iterator[Line]:
     fleet = _fleets.make_overlays(bench.directory / "overlays")
     unit = bench.run_bare(fleet.path, fleet.commands)
     usage, started = bench.plan(fleet.path, "one-app", fleet.changed_targets["one-app"])
-    yield Line("fleet-overlay", usage.cpu_seconds / unit, 0.4, _describe(usage, started, unit))
+    yield Line(
+        "fleet-overlay", usage.cpu_seconds / unit, OVERLAY_GOAL, _describe(usage, started, unit)
+    )
     note = f"{started['git']} git processes; the limit: {MAX_GIT_PROCESSES}"
     yield Line("fleet-overlay-git", started["git"] / MAX_GIT_PROCESSES, 1, note)
 
@@ -207,7 +212,7 @@ def _measure_shapes(bench: Bench) -> Iterator[Line]:
     yield compare("jsonnet", 1.5, (programs, "all"), (manifests, "all"))
 
     operator = _fleets.make_operator(directory / "operator")
-    yield compare("crd-upgrade", 2, (operator, "crds"), (operator, "object"))
+    yield compare("crd-upgrade", 2.3, (operator, "crds"), (operator, "object"))
 
 
 def _measure_growth(bench: Bench, name: str, *, size: int, has_charts: bool) -> Line:

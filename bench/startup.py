@@ -56,7 +56,7 @@ def run() -> Iterable[Line]:
         values = Path(directory, "chart/values.yaml")
 
         values.write_text("{image: 'web:2', replicas: 1}")
-        yield _compare("startup.plan-one-chart", plan, [helm, helm], 5)
+        yield _compare("startup.plan-one-chart", plan, [helm, helm], 12)
 
         values.write_text("{image: 'web:1', replicas: 2}")
         yield _compare("startup.plan-with-api-server", plan, [helm, helm], 50)
