@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from foretell.kubernetes.objects.identity import KubeObject, Objects, summarize_titles
+from foretell.kubernetes.objects.managed_fields import OWNED_AS_WHOLE, FieldManager, read_managers
 from foretell.kubernetes.objects.normalize import remove_empty_metadata
 from foretell.kubernetes.objects.secret_values import normalize_secret
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -35,8 +36,6 @@ _CLIENT_SIDE_MANAGERS = ("kubectl", "argocd")
 """Name prefixes of the field managers whose tools write the last-applied annotation.
 
 This includes `kubectl-rollout`: the next apply keeps its fields, which aren't in the annotation."""
-_APPLIED_AS_WHOLE = object()
-"""In a template, stands for a map or list that `managedFields` lists without its contents."""
 
 
 def select_applied_objects(live: Objects, desired: Objects) -> Objects:
@@ -142,59 +141,21 @@ def _read_managed_templates(live: KubeObject, *, skip_client_side: bool = False)
         skip_client_side: Leave out the managers that use client-side apply. Their entries also
             list the server's defaults, so the last-applied annotation is more exact.
     """
-    return [
-        _select_fields(live, entry["fieldsV1"])
-        for entry in get_maps(live, "metadata", "managedFields")
-        if isinstance(entry.get("fieldsV1"), dict) and _is_from_apply(entry, skip_client_side)
-    ]
+    managers = (one for one in read_managers(live) if _is_from_apply(one, skip_client_side))
+    return [manager.select(live) for manager in managers]
 
 
-def _is_from_apply(entry: dict[str, Any], skip_client_side: bool) -> bool:
+def _is_from_apply(manager: FieldManager, skip_client_side: bool) -> bool:
     """Return whether a `managedFields` entry comes from applying a manifest."""
-    if entry.get("subresource"):  # such as `status` or `scale`
+    if manager.subresource:
         return False
-    if entry.get("operation") == "Apply":
+    if manager.is_server_side:
         return True
 
-    manager = str(entry.get("manager", "")).lower()
-    if skip_client_side and manager.startswith(_CLIENT_SIDE_MANAGERS):
+    name = manager.name.lower()
+    if skip_client_side and name.startswith(_CLIENT_SIDE_MANAGERS):
         return False
-    return manager.startswith(_APPLYING_MANAGERS)
-
-
-def _select_fields(value: Any, fields: dict[str, Any]) -> Any:
-    """Return the fields of `value` that a `fieldsV1` tree of `managedFields` lists.
-
-    In that tree, `f:image` selects a field, `k:{"name":"web"}` a list item by its keys, and `v:"a"`
-    a list item by its value. See `FieldsV1` in pkg/apis/meta/v1/types.go (apimachinery 0.34.3). Its
-    `i:` prefix, which selects by index, isn't supported.
-    """
-    if not fields:
-        return _APPLIED_AS_WHOLE if isinstance(value, dict | list) else value
-    if isinstance(value, dict):
-        return {
-            key: _select_fields(item, fields[f"f:{key}"])
-            for key, item in value.items()
-            if isinstance(fields.get(f"f:{key}"), dict)
-        }
-    if isinstance(value, list):
-        return [selected for item in value for selected in _select_list_item(item, fields)]
-    return value
-
-
-def _select_list_item(item: Any, fields: dict[str, Any]) -> Iterator[Any]:
-    """Yield the managed fields of a list item, if a `k:` or `v:` entry of `fieldsV1` selects it."""
-    for key, subfields in fields.items():
-        prefix, _, selector_json = key.partition(":")
-        if prefix not in ("k", "v") or not isinstance(subfields, dict):
-            continue
-        selector = json.loads(selector_json)
-        if prefix == "v" and selector == item:
-            yield item
-            return
-        if prefix == "k" and isinstance(item, dict) and selector.items() <= item.items():
-            yield _select_fields(item, subfields)
-            return
+    return name.startswith(_APPLYING_MANAGERS)
 
 
 def _prune(live: Any, templates: list[Any], *, drop_injected: bool) -> Any:
@@ -206,7 +167,7 @@ def _prune(live: Any, templates: list[Any], *, drop_injected: bool) -> Any:
     >>> _prune({"replicas": 2, "paused": False}, [{"replicas": 3}], drop_injected=False)
     {'replicas': 2}
     """
-    if _APPLIED_AS_WHOLE in templates:
+    if OWNED_AS_WHOLE in templates:
         drop_injected = False  # every item below this point was applied
 
     if isinstance(live, dict):
@@ -232,7 +193,7 @@ def _is_atomic_selector(key: str, templates: list[Any]) -> bool:
 
     Other maps may have server defaults: `strategy: {}` looks atomic in `managedFields` too.
     """
-    return _APPLIED_AS_WHOLE in templates and key.lower().endswith("selector")
+    return OWNED_AS_WHOLE in templates and key.lower().endswith("selector")
 
 
 def _prune_list(live: list[Any], templates: list[Any], *, drop_injected: bool) -> list[Any]:
