@@ -9,18 +9,30 @@ So a live field is kept if one of these *templates* has it, whatever its value t
 - the desired manifest
 - kubectl's last-applied-configuration annotation
 - an entry of `metadata.managedFields` that was written by a deployment tool
+
+That leaves the differences which no deployment would remove: the labels with which a tool marks its
+objects, the defaults that Helm 3 becomes the manager of, and other spellings such as `1024Mi`.
 """
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from foretell.kubernetes.objects.identity import KubeObject, Objects, summarize_titles
+from foretell.kubernetes.diff.minor_changes import classify_minor_changes, has_no_effect
+from foretell.kubernetes.objects.defaults import align_defaults, get_defaults
+from foretell.kubernetes.objects.identity import (
+    CRD,
+    GroupKind,
+    KubeObject,
+    Objects,
+    summarize_titles,
+)
 from foretell.kubernetes.objects.managed_fields import OWNED_AS_WHOLE, FieldManager, read_managers
 from foretell.kubernetes.objects.normalize import remove_empty_metadata
+from foretell.kubernetes.objects.quantities import normalize_quantities
 from foretell.kubernetes.objects.secret_values import normalize_secret
 from foretell.secrets.secret_manifests import is_secret_manifest
-from foretell.text.nested import get_map, get_maps
+from foretell.text.nested import find_differences, get_at, get_map, get_maps, replace_at
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _SERVER_METADATA = (
@@ -36,15 +48,58 @@ _CLIENT_SIDE_MANAGERS = ("kubectl", "argocd")
 """Name prefixes of the field managers whose tools write the last-applied annotation.
 
 This includes `kubectl-rollout`: the next apply keeps its fields, which aren't in the annotation."""
+_HELM_RELEASE = "meta.helm.sh/release-name"
+_MANAGED_BY = "app.kubernetes.io/managed-by"
+_DEPLOYER_MARKS = {
+    "annotations": (_HELM_RELEASE, "meta.helm.sh/release-namespace"),
+    "labels": (
+        *("helm.toolkit.fluxcd.io/name", "helm.toolkit.fluxcd.io/namespace"),
+        *("kustomize.toolkit.fluxcd.io/name", "kustomize.toolkit.fluxcd.io/namespace"),
+        "kubernetes.io/metadata.name",  # the server's, on a Namespace
+    ),
+}
+_COUNTERS = ("deprecated.daemonset.template.generation", "deployment.kubernetes.io/revision")
 
 
 def select_applied_objects(live: Objects, desired: Objects) -> Objects:
     """Return the live objects without the fields and objects that the cluster added."""
-    return {
-        identity: _select_applied(value, desired.get(identity))
-        for identity, value in live.items()
-        if identity in desired or not _has_controller(value)
-    }
+    crds = [crd for side in (live, desired) for key, crd in side.items() if key.group_kind == CRD]
+    selected = {}
+    for identity, value in live.items():
+        if identity in desired:
+            applied = _select_applied(value, desired[identity])
+            selected[identity] = _align(applied, desired[identity], identity.group_kind, crds)
+        elif not _has_controller(value):
+            selected[identity] = _select_applied(value, None)
+    return selected
+
+
+def _align(
+    live: KubeObject, desired: KubeObject, kind: GroupKind, crds: Sequence[KubeObject]
+) -> KubeObject:
+    """Make `live` equal to `desired` wherever applying that would change nothing."""
+    live = align_defaults(_align_marks(live, desired), desired, get_defaults(kind, desired, crds))
+    live = remove_empty_metadata(live)
+    if has_no_effect(classify_minor_changes(kind, live, desired)):
+        return desired
+
+    normalized = (normalize_quantities(value, kind) for value in (live, desired))
+    respelled = set(find_differences(live, desired)) - set(find_differences(*normalized))
+    aligned: KubeObject = replace_at(live, {path: get_at(desired, path) for path in respelled})
+    return aligned
+
+
+def _align_marks(live: KubeObject, desired: KubeObject) -> KubeObject:
+    """Give `live` the manifest's version of the metadata that a deployer overwrites."""
+    is_from_helm = _HELM_RELEASE in get_map(live, "metadata", "annotations")
+    metadata = dict(live["metadata"])
+    for section, marks in _DEPLOYER_MARKS.items():
+        keys = {*marks, *_COUNTERS, *([_MANAGED_BY] if is_from_helm else ())}
+        own = get_map(metadata, section).items()
+        wanted = get_map(desired, "metadata", section).items()
+        metadata[section] = {key: text for key, text in own if key not in keys}
+        metadata[section] |= {key: text for key, text in wanted if key in keys}
+    return live | {"metadata": metadata}
 
 
 def warn_about_untracked_fields(live: Objects, desired: Objects) -> Iterator[str]:
