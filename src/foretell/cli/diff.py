@@ -4,18 +4,16 @@
 """
 
 import asyncio
-from enum import StrEnum
-from itertools import islice
 from typing import Annotated
 
 import typer
 from rich.console import Console
 from rich.text import Text
 
+from foretell.cli.shared.object_diffs import DiffOutput, DisplayOptions, print_object_diff
 from foretell.cli.shared.options import CommandExit, ValidateOption
 from foretell.cli.shared.output import write, write_json
 from foretell.errors import InvalidRequest
-from foretell.frozen import Frozen
 from foretell.kubernetes.diff import CompareOptions
 from foretell.kubernetes.file_diff.compare import (
     DiffRequest,
@@ -26,65 +24,25 @@ from foretell.kubernetes.file_diff.compare import (
 )
 from foretell.kubernetes.file_diff.sides import STDIN
 from foretell.model.plan import PlanStatus
-from foretell.model.results.change import ResourceChange
 from foretell.model.status.conclusion import choose_exit_code
 from foretell.report.comparison import TargetReport
-from foretell.report.diffs.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
 from foretell.report.sections.object_table import (
     CHANGE_COLUMNS,
     format_change_heading,
     make_change_rows,
 )
 from foretell.report.terminal import (
-    MAX_DIFF_LINES,
     make_console,
     print_diffs,
     print_findings,
     print_highlights,
-    print_omitted_line_count,
     print_table,
 )
 from foretell.secrets.names import SecretNames
 from foretell.system.tree import WORKTREE
 from foretell.text.invisible import escape_invisible
 
-
-class DiffOutput(StrEnum):
-    """`--output` of `foretell diff`."""
-
-    TABLE = "table"
-    UNIFIED = "unified"
-    SIDE_BY_SIDE = "side-by-side"
-    MARKDOWN = "markdown"
-    HTML = "html"
-    JSON = "json"
-
-
-class DisplayOptions(Frozen):
-    """How to show a comparison.
-
-    Attributes:
-        full: Add the objects before and after to JSON output.
-        numbered: Add line numbers to side-by-side output.
-    """
-
-    output: DiffOutput
-    context_lines: int = 3
-    full: bool = False
-    numbered: bool = False
-
-
 MAX_NOTES = 50
-_SIDE_STYLES = {
-    "|": ("red", "green"),  # changed
-    "<": ("red", ""),  # removed
-    ">": ("", "green"),  # added
-    " ": ("", ""),  # unchanged
-}
-"""The styles of the left and the right column, by the mark between them."""
-_LINE_STYLES = {"@": "cyan", "+": "green", "-": "red"}
-"""The style of a line of a unified diff, by its first character."""
-_UNIFIED_HEADER_LINES = 2
 
 
 def diff(  # noqa: PLR0913 - a command's options are its parameters
@@ -241,60 +199,10 @@ def _print_comparison(console: Console, report: TargetReport, display: DisplayOp
         print_diffs(console, report.list_diffs(), "unified")
         console.print()
     else:
-        _print_each_object(console, report, display)
+        for row in make_change_rows(report.target.resources):
+            print_object_diff(console, format_change_heading(row), row.change, display)
 
     style = "bold red" if report.deletes_everything else "yellow"
     for note in report.list_notes(MAX_NOTES):
         console.print(Text(escape_invisible(note), style=style))
     console.print(Text(f"Summary: {escape_invisible(report.headline)}", style="bold"))
-
-
-def _print_each_object(console: Console, report: TargetReport, display: DisplayOptions) -> None:
-    """Print a heading for each changed object, and its unified or side-by-side diff."""
-    for row in make_change_rows(report.target.resources):
-        console.print(Text(escape_invisible(format_change_heading(row)), style="bold"))
-        if row.change.diff:
-            if display.output is DiffOutput.UNIFIED:
-                _print_unified(console, row.change.diff)
-            else:
-                _print_side_by_side(console, row.change, display)
-        console.print()
-
-
-def _print_unified(console: Console, diff: str) -> None:
-    """Print the whole diff, with the two header lines that name its sides."""
-    if not console.color_system:
-        write(escape_invisible(diff.removesuffix("\n")))
-        return
-
-    for number, line in enumerate(diff.removesuffix("\n").split("\n")):
-        style = "bold" if number < _UNIFIED_HEADER_LINES else _LINE_STYLES.get(line[:1], "")
-        console.print(Text(escape_invisible(line), style=style))
-
-
-def _print_side_by_side(console: Console, change: ResourceChange, display: DisplayOptions) -> None:
-    layout = Layout(console.width, display.context_lines, display.numbered, escape_invisible)
-    rows = format_side_by_side(change.before, change.after, layout)
-    for row in islice(rows, MAX_DIFF_LINES):
-        console.print(_format_row(row))
-
-    omitted_count = sum(1 for _ in rows)  # the loop has consumed the printed rows
-    print_omitted_line_count(console, omitted_count, "unified")
-
-
-def _format_row(row: LinePair) -> Text:
-    left_style, right_style = _SIDE_STYLES[row.mark]
-    text = (
-        _format_cell(row.left, left_style)
-        + Text(f" {row.mark} ", style="bold")
-        + _format_cell(row.right, right_style)
-    )
-    text.rstrip()
-    return text
-
-
-def _format_cell(cell: PaddedLine, style: str) -> Text:
-    text = Text(cell.text, style=style)
-    for span in cell.changed:
-        text.stylize("reverse", span.start, span.stop)
-    return text

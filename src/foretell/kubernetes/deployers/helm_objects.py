@@ -11,6 +11,7 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.deployers.source_comments import split_crds_directory
+from foretell.kubernetes.objects.identity import CRD, Identity
 from foretell.kubernetes.objects.manifests import RawRender, parse_renders
 from foretell.prose import ObjectKey
 
@@ -139,3 +140,11 @@ def _find_objects(
 ) -> list[HelmObject]:
     candidates = (document for document in documents if document.may_have(keys))
     return [obj for document in candidates for obj in document.parse() if obj.key in keys]
+
+
+def is_in_crds_directory(identity: Identity, release: ReleaseObjects) -> bool:
+    """Return whether Helm skips the object if it exists, because it's a CRD of `crds/`."""
+    if identity.group_kind != CRD:
+        return False
+    key = ObjectKey(identity.kind, identity.namespace, identity.name)
+    return key in find_unmanaged_crds(release, [key])

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator
 from typing import Literal
 
 from foretell.frozen import Frozen, NoRepr, replace
+from foretell.kubernetes.deployers.chart_references import list_chart_references
 from foretell.kubernetes.deployers.object_rules import keeps_external_resource
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
 from foretell.kubernetes.diff.ignore import apply_ignore_rules
@@ -33,13 +34,7 @@ from foretell.kubernetes.objects.identity import (
 from foretell.kubernetes.objects.immutable_fields import find_immutable_changes
 from foretell.kubernetes.objects.quantities import normalize_quantities
 from foretell.kubernetes.objects.secret_values import decode_vault_references
-from foretell.model.results.change import (
-    DEPLOYER_KINDS,
-    REENCRYPTED,
-    Action,
-    Impact,
-    ResourceChange,
-)
+from foretell.model.results.change import REENCRYPTED, Action, Impact, ResourceChange
 from foretell.model.results.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
@@ -353,20 +348,9 @@ def _is_regenerated(pair: Pair) -> bool:
 
 def _find_updated_chart(pair: Pair) -> str:
     """Return the name of the only chart of which a deployer selects another version, or ""."""
-    old, new = dict(_list_charts(pair.old)), dict(_list_charts(pair.new))
+    old, new = dict(list_chart_references(pair.old)), dict(list_chart_references(pair.new))
     names = [name for name, version in new.items() if old.get(name, version) != version]
     return names[0] if len(names) == 1 else ""
-
-
-def _list_charts(manifest: KubeObject | None) -> Iterator[tuple[str, object]]:
-    """Yield the name and the version of each chart of a HelmRelease, HelmChart or Application."""
-    if not manifest or manifest.get("kind") not in DEPLOYER_KINDS:
-        return
-    spec = get_map(manifest, "spec")
-    sources = spec["sources"] if isinstance(spec.get("sources"), list) else []
-    for source in (spec, get_map(spec, "chart", "spec"), spec.get("source"), *sources):
-        if isinstance(source, dict) and isinstance(source.get("chart"), str):
-            yield source["chart"], source.get("version", source.get("targetRevision"))
 
 
 def _assess_impact(change: ResourceChange, pair: Pair) -> ResourceChange:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from foretell.frozen import replace
 from foretell.kubernetes.deployers.changes import pair_deployers
-from foretell.kubernetes.deployers.helm_objects import find_unmanaged_crds
+from foretell.kubernetes.deployers.helm_objects import is_in_crds_directory
 from foretell.kubernetes.deployers.releases import ReleaseObjects, find_release_moves
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
@@ -22,7 +22,7 @@ from foretell.kubernetes.findings.cluster import (
     RawFinding,
 )
 from foretell.kubernetes.findings.transition import Transition
-from foretell.kubernetes.objects.identity import CRD, Identity
+from foretell.kubernetes.objects.identity import Identity
 from foretell.model.finding import Check, Severity
 from foretell.model.results.change import IF_PRUNED, Effect, Impact
 from foretell.prose import ObjectKey, compose, join_facts
@@ -113,7 +113,7 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
             rules = move.new.deployer_rules
             if resource is None or resource.is_hook or rules.takes_ownership:
                 continue
-            if _is_in_crds_directory(move.identity, move.new):
+            if is_in_crds_directory(move.identity, move.new):
                 continue
             if _is_uninstalled(move.old, application) or _is_given_up_first(move, application):
                 continue  # the object is gone when the new release is installed
@@ -145,14 +145,6 @@ def _add_members(
         members = (resource.identity for resource in objects if resource.application is application)
         return replace(release, members=tuple(members))
     return release
-
-
-def _is_in_crds_directory(identity: Identity, release: ReleaseObjects) -> bool:
-    """Return whether Helm skips the object if it exists, because it's a CRD of `crds/`."""
-    if identity.group_kind != CRD:
-        return False
-    key = ObjectKey(identity.kind, identity.namespace, identity.name)
-    return key in find_unmanaged_crds(release, [key])
 
 
 def _is_given_up_first(move: _Move, application: ComparedApplication) -> bool:
