@@ -31,6 +31,9 @@ inputs:
   terraform-json:
     description: A directory. A plan saves each stack's masked plan there, in Terraform's JSON format.
     default: ""
+  export:
+    description: Files with the output of kubectl get, which a plan checks against. One CLUSTER=FILE on each line.
+    default: ""
   cache:
     description: If false, the action neither restores nor saves its cache.
     default: "true"
@@ -224,6 +227,7 @@ runs:
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
         TERRAFORM_JSON: ${{ inputs.terraform-json }}
+        EXPORTS: ${{ inputs.export }}
         GITHUB_TOKEN: ${{ inputs.token }}
         FORETELL_SAVE_TERRAFORM: ${{ inputs.save-terraform }}
         FORETELL_LOAD_TERRAFORM: ${{ inputs.load-terraform }}
@@ -240,7 +244,9 @@ runs:
         fi
         set -- ${FILE:+--file "$FILE"} --deployment "$DEPLOYMENT"
         case $COMMAND in
-          plan) "$foretell" plan --local --comment "$@" ${TERRAFORM_JSON:+--terraform-json "$TERRAFORM_JSON"} 2>&1 ;;
+          plan)
+            while read -r export; do set -- "$@" ${export:+--export "$export"}; done <<< "$EXPORTS"
+            "$foretell" plan --local --comment "$@" ${TERRAFORM_JSON:+--terraform-json "$TERRAFORM_JSON"} 2>&1 ;;
           drift) "$foretell" drift --issue "$@" 2>&1 ;;
           apply)
             if [ "$ALLOW_PROVISIONERS" = true ]; then set -- "$@" --allow-provisioners; fi

@@ -55,6 +55,7 @@ nav:
           - guides/registries.md
           - guides/network.md
           - guides/render.md
+          - guides/exports.md
       - Terraform:
           - guides/terraform.md
           - guides/terragrunt.md

@@ -63,6 +63,7 @@ _SLOW_FIXTURE_BY_FILE = {
     **dict.fromkeys(("test_admission", "test_admission_policies", "test_deletions"), "validation"),
     **dict.fromkeys(("test_managed_namespaces", "test_needless_work"), "validation"),
     **dict.fromkeys(("test_newer_clusters", "test_validated_edge_cases"), "validation"),
+    "test_cluster_exports": "validation",
     **dict.fromkeys(("test_installation", "test_tutorial"), "cluster_with_operator"),
 }
 _shared: dict[str, Any] = {}

@@ -95,7 +95,7 @@ def discover_repository(
         app_targets = build_listed_targets(graph, settings, revision_settings)
         ambiguities = []
     else:
-        roots = find_roots(graph)
+        roots = find_roots(graph, settings.export_paths)
         guessed = build_guessed_targets(PathTargetBuilder(graph, settings, roots.deployed), roots)
         app_targets = list(guessed.targets)
         ambiguities = list(guessed.ambiguities)

@@ -414,10 +414,17 @@ class Check(StrEnum):
     SEVERAL_OWNERS = "several-owners"
     """Two applications deploy the same object, and overwrite each other. Or the object moves to
     another Helm release, for example after a rename, which Helm rejects with "invalid ownership
-    metadata".
+    metadata". If only the cluster's export shows the other owner, the finding is a `note`.
 
     Remove the object from one application. To move it, uninstall the old release first, or let the
     new release take ownership."""
+    MANUAL_EDIT = "manual-edit"
+    """According to the cluster's [export](../guides/exports.md#find-manual-edits), somebody else
+    has set a field that the deployment changes. The deployment undoes that edit. With server-side
+    apply, Helm 4 and kubectl fail instead, unless they get `--force-conflicts`.
+
+    To keep the edit, copy it to your manifests. If a controller sets the field, remove it from
+    them."""
     UNKNOWN_VALUES = "unknown-values"
     """You add a Helm value that no template reads, or a chart's new version no longer has a value
     that you set.

@@ -9,7 +9,8 @@ a change and call it:
     drift.py            a commit's Terraform files, against the real infrastructure
 
 `destroy.py` marks the removed Terraform stacks that the change asks to destroy. `stacked.py`
-separates a pull request's own change from those of the pull requests below it.
+separates a pull request's own change from those of the pull requests below it. `exports.py` adds the
+exports of the clusters.
 
 After `planner.py` has planned the known targets, these run in order:
 

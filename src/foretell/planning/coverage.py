@@ -96,7 +96,7 @@ def _classify_files(
         reports,
         change.all_inputs,
         checkouts,
-        [change.inventory_path],
+        [change.inventory_path, *sorted(change.discovery.export_paths)],
         find_reach=_make_reach_finder(change),
     )
     files = calculator.compute(changes.files)

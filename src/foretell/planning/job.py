@@ -30,6 +30,7 @@ from foretell.model.status.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import DeploymentSet, PlannedChange
 from foretell.planning.commit import plan_commit
+from foretell.planning.exports import add_given_exports
 from foretell.planning.job_revisions import find_job_below, find_job_revisions
 from foretell.planning.local import (
     locate_inventory,
@@ -207,6 +208,7 @@ async def _read_job_change(
             return await sandbox.run(read_pull_request, files)
 
     change = await read_own_change(revisions, below, read, lambda pair: provider.compare(*pair))
+    change = add_given_exports(change, options.exports)
     whole = change.whole or change
     files = whole.changes
     if options.deployment not in ("", *(inputs.deployment.slug for inputs in change.all_inputs)):

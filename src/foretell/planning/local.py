@@ -36,6 +36,7 @@ from foretell.planning.change import InventoryReview, PlannedChange, TargetGuess
 from foretell.planning.commit import plan_commit
 from foretell.planning.configs import add_base_targets
 from foretell.planning.destroy import match_destroy_requests
+from foretell.planning.exports import add_committed_exports, add_given_exports
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out_both, choose_base
 from foretell.planning.names import list_directories
 from foretell.planning.options import LocalPlanOptions, PlanObserver
@@ -145,7 +146,7 @@ async def read_local_change(
     inventory_changes = inventories.list_review.dropped
     if inventories.is_discovered and _has_unplanned_settings(discovery_source, inventories.head):
         inventory_changes += ("discovery changed",)
-    return PlannedChange(
+    change = PlannedChange(
         base=base.checkout,
         head=head.checkout,
         changes=changes,
@@ -164,6 +165,8 @@ async def read_local_change(
         list_review=inventories.list_review,
         destroy_problems=requests.problems,
     )
+    trusted = head if files.has_uncommitted_edits or files.base is None else base
+    return add_given_exports(add_committed_exports(change, trusted.checkout), options.exports)
 
 
 class _InventoryFiles(Frozen):

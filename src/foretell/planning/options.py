@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
 from foretell.frozen import Frozen
+from foretell.model.inputs.exports import ExportFile
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId
 from foretell.model.status.plan_report import PlanReport
@@ -38,6 +39,7 @@ class LocalPlanOptions(Frozen):
         context_lines: The number of unchanged lines around each change, or None for the default.
         plans_all: Also render the sources that the change can't affect.
         validates: Validate the changed objects with a local kube-apiserver and the Kyverno CLI.
+        exports: The files of `--export`.
     """
 
     inventory: Path | None
@@ -50,6 +52,7 @@ class LocalPlanOptions(Frozen):
     context_lines: int | None = None
     plans_all: bool = False
     validates: bool = True
+    exports: tuple[ExportFile, ...] = ()
 
 
 class PlanObserver(Frozen):

@@ -29,6 +29,7 @@ from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import InventoryReview, PlannedChange, TargetGuesses
 from foretell.planning.configs import add_base_targets, find_configs
 from foretell.planning.destroy import match_destroy_requests
+from foretell.planning.exports import add_committed_exports
 from foretell.system.reads import Changes
 from foretell.terraform.versions.installed import SelectableExecutables
 from foretell.text.wording import join_names
@@ -107,7 +108,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         order=_read_order(head, planned.head, files),
     )
 
-    return PlannedChange(
+    change = PlannedChange(
         base=files.base,
         head=files.head,
         changes=changes,
@@ -126,6 +127,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         list_review=configs.list_review,
         destroy_problems=requests.problems,
     )
+    return add_committed_exports(change, files.base)
 
 
 def _read_order(

@@ -27,7 +27,7 @@ from foretell.cli.shared.options import (
     WorkspaceOption,
     require_options,
 )
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.model.status.conclusion import EXIT_BLOCKED, EXIT_ERROR
 from foretell.system.tree import WORKTREE
@@ -105,6 +105,13 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         ),
     ] = None,
     validate: ValidateOption = True,
+    export: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="CLUSTER=FILE",
+            help="Check against the output of `kubectl get` for this environment or cluster.",
+        ),
+    ] = None,
     workspace: WorkspaceOption = "",
     tag: Annotated[
         str,
@@ -218,6 +225,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
     match mode:
         case PlanMode.LOCAL:
+            from foretell.cli.plan.exports import open_exports
             from foretell.planning.options import LocalPlanOptions
 
             default_head = "HEAD" if comment else WORKTREE
@@ -233,7 +241,9 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 validates=validate,
             )
             on_results = _prepare_directories(file, policy_input, terraform_json)
-            exit_code = _plan_revisions(local_options, on_results, printer, comments=comment)
+            with open_exports(export or ()) as exports:
+                local_options = replace(local_options, exports=exports)
+                exit_code = _plan_revisions(local_options, on_results, printer, comments=comment)
 
         case PlanMode.ARGO_CD:
             from foretell.cli.shared.local_plan import run_locally

@@ -48,6 +48,7 @@ _MODES_BY_OPTION: Final = {
     "policy_input": _OptionModes(PlanMode.LOCAL),
     "terraform_json": _OptionModes(PlanMode.LOCAL),
     "validate": _OptionModes(PlanMode.LOCAL, also=PlanMode.ARGO_CD),
+    "export": _OptionModes(PlanMode.LOCAL),
     "workspace": _OptionModes(PlanMode.SERVER),
     "tag": _OptionModes(PlanMode.SERVER, also=PlanMode.LOCAL),
     "repo": _OptionModes(PlanMode.SERVER, also=PlanMode.ARGO_CD),

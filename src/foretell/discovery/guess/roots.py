@@ -11,7 +11,7 @@ paths, in any revision. The second step handles the remaining *leaves*, which po
 
 import posixpath
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -41,11 +41,12 @@ class Roots(Frozen):
     parts: set[str]
 
 
-def find_roots(graph: SourceGraph) -> Roots:
-    """Select the roots among the deployers, and then among the leaves."""
+def find_roots(graph: SourceGraph, exports: Set[str]) -> Roots:
+    """Select the roots among the deployers, and then among the leaves. No export is a root."""
     parts = graph.layout.find_included_paths()
     clusters = graph.find_flux_clusters()
-    candidates = _list_candidates(graph, set(clusters), parts)
+    paths = _list_candidates(graph, set(clusters), parts)
+    candidates = (path for path in paths if path not in exports)
     reach_by_path = {path: graph.find_reach(path) for path in (*clusters, *candidates)}
 
     deployers = _select_deployers(graph, clusters, reach_by_path, parts)

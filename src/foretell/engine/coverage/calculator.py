@@ -60,7 +60,7 @@ class CoverageCalculator:
 
     Args:
         all_inputs: All deployments of the repository, including those without a plan.
-        inventory_paths: The files (`foretell.yaml`) or directories of inventories.
+        inventory_paths: The files (`foretell.yaml`) or directories of inventories, and exports.
         find_reach: For a target that has crashed before it could report its files.
     """
 

@@ -538,6 +538,22 @@ class AppListModel(AppOptionsModel):
     path, use a map with `environments`, the options and an optional application `name` instead."""
 
 
+def _check_export_path(path: str) -> str:
+    if has_wildcard(path) or path.startswith(("/", "~")):
+        raise ValueError("expected a file of the repository, such as exports/prod.json")
+    return join(_check_inner_path(path))
+
+
+def _expand_export(value: Any) -> Any:
+    return [value] if isinstance(value, str) else value
+
+
+_ExportPaths = Annotated[
+    list[Annotated[Name, AfterValidator(_check_export_path)]],
+    BeforeValidator(_expand_export, json_schema_input_type=str | list[str]),
+]
+
+
 class DiscoveryModel(StrictModel):
     """What the repository deploys. The keys of `overrides` are globs for deployment slugs."""
 
@@ -556,6 +572,9 @@ class DiscoveryModel(StrictModel):
     them, and each can name the `environment` of the Applications that go there."""
     plugins: dict[str, Any] = {}
     """Maps each Argo CD plug-in to a tool that renders the same objects."""
+    exports: dict[Name, _ExportPaths] = {}
+    """Maps an environment or a cluster, such as `prod/eu`, to one or more files with the output of
+    `kubectl get`. The checks use the quotas, policies and CRDs in them."""
     include: list[PathPattern] = []
     """Globs for Terraform directories to plan, although auto-detection skips them."""
     exclude: list[PathPattern] = []
@@ -569,6 +588,10 @@ class DiscoveryModel(StrictModel):
     overrides: dict[Name, DeploymentOverrideModel] = {}
     """Settings for listed or detected deployments. Each key is a glob for a deployment's slug, or
     an agent type, as in `agent:terraform`."""
+
+    @property
+    def export_paths(self) -> set[str]:
+        return {path for paths in self.exports.values() for path in paths}
 
     @property
     def prepared_files(self) -> dict[str, list[str]]:

@@ -61,6 +61,7 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
         managed_namespace=_read_managed_namespace(spec) if creates_namespace else None,
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignoreDifferences"))),
         sync_options=options,
+        undoes_edits=is_automated and automated.get("selfHeal") is True,
     )
 
 

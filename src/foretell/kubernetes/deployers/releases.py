@@ -109,6 +109,7 @@ class DeployerRules(Frozen):
         no_emptying: Nothing is applied if no object would be left (Argo CD's `allowEmpty`).
         force: An object is recreated if an immutable field changes.
         managed_namespace: The Namespace that Argo CD applies for `managedNamespaceMetadata`.
+        undoes_edits: It reverts a manual edit without waiting for a commit, as `selfHeal` does.
         syncs_applications: An ApplicationSet starts the syncs of its Applications itself.
         sync_options: Argo CD's options for the whole Application, such as `Replace=true`.
         excluded, included: Argo CD ignores the excluded kinds. If any are included, it ignores
@@ -136,6 +137,7 @@ class DeployerRules(Frozen):
     managed_namespace: NoRepr[KubeObject | None] = None
     ignored: tuple[IgnoredFields, ...] = ()
     sync_options: tuple[str, ...] = ()
+    undoes_edits: bool = False
     syncs_applications: bool = False
     excluded: tuple[ResourceFilter, ...] = ()
     included: tuple[ResourceFilter, ...] = ()

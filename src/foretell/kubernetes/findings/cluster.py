@@ -156,6 +156,9 @@ class ClusterInput(Frozen):
         catalog_crds: Substitutes for missing CRDs, built from a schema catalog. They may describe
             another version than the cluster has.
         validates_all: Send even harmless updates to the API server.
+        live_objects: The real cluster's version of the compared objects, from its export. Never
+            show one of their values.
+        export_problems: A message for each export that can't be read.
     """
 
     applications: Sequence[ComparedApplication]
@@ -174,6 +177,12 @@ class ClusterInput(Frozen):
     unrendered_policies: UnrenderedPolicies = NO_UNRENDERED_POLICIES
     catalog_crds: NoRepr[Sequence[KubeObject]] = ()
     validates_all: bool = False
+    live_objects: NoRepr[Sequence[KubeObject]] = ()
+    export_problems: Sequence[str] = ()
+
+    @property
+    def has_changes(self) -> bool:
+        return any(one.changes or one.changes_deployers for one in self.applications)
 
 
 class Address(NamedTuple):

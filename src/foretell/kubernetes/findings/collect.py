@@ -83,9 +83,7 @@ async def collect_findings(
     cluster: ClusterInput, isolation: Isolation, servers: ApiServers | None
 ) -> Review:
     """Check the change of one cluster. Without `servers`, only the built-in checks run."""
-    if not any(
-        application.changes or application.changes_deployers for application in cluster.applications
-    ):
+    if not cluster.has_changes:
         return Review()
     if servers is None:
         return Review(await isolation.run(run_checks, cluster))

@@ -23,6 +23,7 @@ from foretell.kubernetes.findings.checks import (
     embedded_files,
     gateways,
     helm_values,
+    live_objects,
     middlewares,
     network,
     network_policies,
@@ -176,6 +177,10 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(helm_values.check_unread_values, lookups.NOTHING),
     CheckEntry(helm_values.check_repeated_keys, lookups.NOTHING),
     CheckEntry(helm_values.check_large_numbers, lookups.NOTHING),
+    # The real cluster
+    CheckEntry(live_objects.check_exports, lookups.NOTHING),
+    CheckEntry(live_objects.check_manual_edits, lookups.NOTHING),
+    CheckEntry(live_objects.check_live_owners, lookups.NOTHING),
     # Restarts
     CheckEntry(rollouts.check_restarts, lookups.NOTHING),
     CheckEntry(rollouts.check_config_changes, lookups.REFERENCES),

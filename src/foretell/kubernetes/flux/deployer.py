@@ -58,6 +58,7 @@ def read_kustomization_rules(
         no_cascade=orphan_reason,
         force="its Kustomization has force: true" if spec.get("force") is True else "",
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignore"))),
+        undoes_edits=not suspension,
     )
     return ReleaseObjects(deployer_rules, deployer=deployer.object_key)
 
@@ -121,6 +122,7 @@ def read_helm_release_rules(
         suspension=suspension,
         source_suspension=_find_suspended_source(spec, deployer.namespace, objects),
         no_cascade=suspension,
+        undoes_edits=not suspension and get_field(spec, "driftDetection", "mode") == "enabled",
         applies_only_crds=True,
         runs_install_hooks=install.get("disableHooks") is not True,
         runs_upgrade_hooks=upgrade.get("disableHooks") is not True,

@@ -24,6 +24,7 @@ from foretell.kubernetes.sources.settings import RenderOptions, RenderSettings, 
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inputs.context import AgentRef, ComparisonMode, Revisions, Side, Version
 from foretell.model.inputs.dispatch import DispatchContext
+from foretell.model.inputs.exports import ExportFile, list_cluster_names, select_exports
 from foretell.model.inputs.hints import ListedPath, RenderHints, RoundHints
 from foretell.model.inputs.inventory import CompareSettings, Guesses
 from foretell.model.plan import AgentId, InvocationId, JsonObject, PlanId, WorkspaceId
@@ -191,6 +192,8 @@ def make_open_target[C: BaseModel](
         own_path=hints.own_path,
         enforcing_deployments=hints.enforcing_deployments,
         shown_files=hints.shown_files,
+        exports=hints.exports,
+        own_exports=_select_own_exports(dispatch),
         placeholders=sides.placeholders,
         outside_git=sides.outside_git,
     )
@@ -206,6 +209,14 @@ def make_open_target[C: BaseModel](
         has_trusted_inventory=hints.has_trusted_inventory,
         borrowed_placeholders=dispatch.side.guesses.borrowed_placeholders,
     )
+
+
+def _select_own_exports(dispatch: DispatchContext) -> tuple[ExportFile, ...]:
+    exports = dispatch.hints.exports
+    if not exports:
+        return ()
+    names = list_cluster_names(dispatch.side.environment["name"], dispatch.side.resource["name"])
+    return tuple(select_exports(exports, names))
 
 
 def _describe_cluster(dispatch: DispatchContext) -> ListedCluster | None:

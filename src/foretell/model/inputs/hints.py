@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.model.digest import digest
+from foretell.model.inputs.exports import ExportFile
 from foretell.model.plan import JsonObject
 
 
@@ -55,6 +56,7 @@ class RoundHints:
         shown_files: The changed files that an earlier round has seen an effect of, on any target.
         uncertain_prepared: The patterns of `prepared` whose files the change may affect through a
             source that their entry gets wrong.
+        exports: Those of all clusters, because an Argo CD hub deploys to several.
     """
 
     is_base_config: bool = False
@@ -64,6 +66,7 @@ class RoundHints:
     enforcing_deployments: tuple[str, ...] = ()
     shown_files: tuple[str, ...] = ()
     uncertain_prepared: tuple[str, ...] = ()
+    exports: tuple[ExportFile, ...] = ()
 
     @property
     def own_path(self) -> str:

@@ -35,7 +35,7 @@ class Coverage(StrEnum):
     PLANNED = "planned"
     """A target reads the file."""
     CONFIGURATION = "configuration"
-    """The file configures Foretell itself: it's part of the inventory, or a policy rule."""
+    """The file configures Foretell itself: it's a part of the inventory, a rule or an export."""
     NOT_COVERED = "not-covered"
     """The file looks like deployment input, but no plan covers it."""
     OTHER_DEPLOYMENT = "other-deployment"

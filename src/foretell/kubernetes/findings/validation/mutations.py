@@ -27,12 +27,13 @@ from foretell.kubernetes.objects.identity import KubeObject
 from foretell.text.globs import matches_wildcards
 from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 
+MUTATING_ADMISSION_POLICY = (POLICY_GROUP, "MutatingAdmissionPolicy")
 _KINDS_WITH_RULES = (("kyverno.io", "ClusterPolicy"), ("kyverno.io", "Policy"))
 _KINDS_WITHOUT_RULES = (
     ("policies.kyverno.io", "MutatingPolicy"),
     ("mutations.gatekeeper.sh", "Assign"),
     ("mutations.gatekeeper.sh", "ModifySet"),
-    (POLICY_GROUP, "MutatingAdmissionPolicy"),
+    MUTATING_ADMISSION_POLICY,
 )
 _MUTATION_KEYS = ("mutations", "location", "parameters")
 """Where the kinds without `spec.rules` describe their mutation."""

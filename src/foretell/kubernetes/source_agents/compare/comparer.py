@@ -15,6 +15,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import UNAFFECTED
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.diff.comparison import SCHEME
+from foretell.kubernetes.exports.review import review_with_exports
 from foretell.kubernetes.findings.checks.projects import APPLICATION, PROJECT
 from foretell.kubernetes.findings.cluster import (
     NO_UNRENDERED_POLICIES,
@@ -39,6 +40,7 @@ from foretell.kubernetes.source_agents.compare.cluster_diff import (
     list_clusters,
 )
 from foretell.kubernetes.source_agents.compare.environments import (
+    find_exports,
     index_environments,
     list_environments,
     name_cluster,
@@ -444,9 +446,13 @@ async def _add_findings(
             unrendered_policies=replace(unrendered, sources=[*unrendered.sources, *others]),
             managed_namespaces=find_managed_namespaces(whole, cluster, compared),
         )
-        review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)
+        services = target.side.context.services
+        if exports := find_exports(target, cluster):
+            review = await review_with_exports(cluster_input, exports, services)
+        else:
+            review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)
         joint = JointCheck(
-            target.side.context.services,
+            services,
             target.request.own_path,
             pairs,
             cluster,

@@ -17,10 +17,12 @@ from foretell.kubernetes.source_agents.compare.applications import (
     NO_APPLICATION,
     ApplicationObjects,
 )
+from foretell.kubernetes.source_agents.compare.target import ComparedTarget
 from foretell.kubernetes.sources.config import ClusterConfig
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.kubernetes.sources.specs import ArgoCluster
 from foretell.model.diagnostic import is_unknown
+from foretell.model.inputs.exports import ExportFile, list_cluster_names, select_exports
 from foretell.model.results.evidence import TARGET_ENVIRONMENT
 from foretell.text.nested import get_map
 
@@ -85,6 +87,16 @@ def name_cluster(application: ApplicationObjects, configured: Sequence[ClusterCo
             }
             return entry.name if len(servers) > 1 else ""
     return ""
+
+
+def find_exports(target: ComparedTarget, cluster: str) -> Sequence[ExportFile]:
+    """Return the exports of the target's own cluster, or of one that its hub deploys to."""
+    for entry in target.side.gitops.clusters:
+        is_named = entry.environment or cluster != OWN_CLUSTER
+        if is_named and cluster in (entry.name, _normalize(entry.server)):
+            names = list_cluster_names(entry.environment or "", entry.name)
+            return select_exports(target.request.exports, names)
+    return target.request.own_exports if cluster == OWN_CLUSTER else ()
 
 
 def _list_clusters(application: ApplicationObjects) -> list[str]:

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.source_agents.side import WalkSide
+from foretell.model.inputs.exports import ExportFile
 from foretell.model.inputs.inventory import CompareSettings
 from foretell.prose import Mask
 from foretell.secrets.masking import Secrets
@@ -25,7 +26,8 @@ class CompareRequest(Frozen):
         application: The only application to report, or "".
         only_application: For `foretell render`: see `WalkRequest`. The others aren't compared.
         listed_applications: The applications that the inventory lists as resources.
-        own_path, enforcing_deployments, shown_files: See `RoundHints`.
+        own_path, enforcing_deployments, shown_files, exports: See `RoundHints`.
+        own_exports: Those of the target's own cluster.
         placeholders: The texts that the renderer got in place of secrets.
         outside_git: The renderer's inputs that don't come from git, or None if that is unknown.
     """
@@ -44,6 +46,8 @@ class CompareRequest(Frozen):
     own_path: str
     enforcing_deployments: tuple[str, ...]
     shown_files: tuple[str, ...]
+    exports: tuple[ExportFile, ...]
+    own_exports: tuple[ExportFile, ...]
     placeholders: frozenset[str]
     outside_git: NoRepr[tuple[str, ...] | None]
 

@@ -1,0 +1,38 @@
+"""Read the values of `foretell plan --export CLUSTER=FILE`."""
+
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from foretell.errors import InvalidRequest
+from foretell.model.inputs.exports import MAX_EXPORT_BYTES, ExportFile
+
+_STDIN = "-"
+
+
+@contextmanager
+def open_exports(values: Sequence[str]) -> Iterator[tuple[ExportFile, ...]]:
+    """Yield the exports. A pipe can be read only once, so its content goes to a private file."""
+    if not values:
+        yield ()
+        return
+    with TemporaryDirectory(prefix="foretell-") as directory:
+        yield tuple(_open_export(one, Path(directory, str(i))) for i, one in enumerate(values))
+
+
+def _open_export(value: str, copy: Path) -> ExportFile:
+    cluster, _, file = (part.strip() for part in value.partition("="))
+    if not (cluster and file):
+        raise InvalidRequest(f"--export {value}: expected CLUSTER=FILE, such as prod=prod.json")
+
+    path = Path(file).expanduser()  # a shell expands no `~` after `prod=`
+    if file != _STDIN and path.is_file() and not path.is_relative_to("/dev"):
+        return ExportFile(cluster, name=path.name, path=str(path.resolve()))
+    try:
+        with sys.stdin.buffer if file == _STDIN else path.open("rb") as stream:
+            copy.write_bytes(stream.read(MAX_EXPORT_BYTES + 1))  # the reader reports the limit
+    except OSError as error:
+        raise InvalidRequest(f"--export: cannot read {file}: {error.strerror}") from error
+    return ExportFile(cluster, name=f"--export {cluster}", path=str(copy))
