@@ -55,6 +55,7 @@ nav:
           - guides/registries.md
           - guides/network.md
           - guides/render.md
+          - guides/compare.md
           - guides/exports.md
       - Terraform:
           - guides/terraform.md

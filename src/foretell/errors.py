@@ -194,9 +194,11 @@ class NotRenderable(AgentRejected):
     Attributes:
         diagnostic_reason: The code under which the report explains the Unknown result.
         missing: The object that the source refers to, if no render has it.
+        chart: The name and the version of the chart that can't be downloaded, if that is the cause.
     """
 
     diagnostic_reason = Reason.UNSUPPORTED
+    chart: tuple[str, str] | None = None
 
     def __init__(
         self,

@@ -57,6 +57,12 @@ _COMMANDS_BY_TASK: Final = {
             "drift:drift", "Find the Terraform stacks that no longer match their files."
         ),
     },
+    "See what is where": {
+        "compare": CommandEntry("compare:compare", "Show how two environments or clusters differ."),
+        "versions": CommandEntry(
+            "versions:versions", "Show the images and chart versions in each environment."
+        ),
+    },
     "Apply what was approved": {
         "apply": CommandEntry(
             "apply.command:apply",

@@ -10,7 +10,7 @@ import typer
 
 from foretell.cli.shared.local_plan import run_locally
 from foretell.cli.shared.log import print_note
-from foretell.cli.shared.options import EXIT_ERROR, CommandExit, InventoryOption
+from foretell.cli.shared.options import EXIT_ERROR, CommandExit, InventoryOption, RevisionOption
 from foretell.cli.shared.output import write
 from foretell.errors import InvalidRequest
 from foretell.planning.options import LocalPlanOptions
@@ -31,9 +31,7 @@ def render(
     ] = "",
     *,
     file: InventoryOption = None,
-    revision: Annotated[
-        str, typer.Option("--revision", metavar="REVISION", help="The revision to render.")
-    ] = WORKTREE,
+    revision: RevisionOption = WORKTREE,
     output_dir: Annotated[
         Path | None,
         typer.Option(metavar="DIRECTORY", help="Write each object to a file in a new directory."),
@@ -49,9 +47,7 @@ def render(
 
     Exit codes: 1 if something can't be rendered, otherwise 0.
     """
-    # Only the head is rendered, but the options also need a base, which must be a commit.
-    base = "HEAD" if revision == WORKTREE else revision
-    options = LocalPlanOptions(file, base=base, head=revision)
+    options = LocalPlanOptions.for_revision(file, revision)
     targets = run_locally(partial(render_head, options, name))
 
     objects = [
@@ -67,7 +63,9 @@ def render(
             write(f"---\n# {heading}\n{dump(manifest)}".removesuffix("\n"))
 
     problems = [
-        f"{target.full_name}: {problem}" for target in targets for problem in target.list_problems()
+        f"{target.full_name}: {problem}"
+        for target in targets
+        for _, problem in target.list_problems()
     ]
     for problem in problems:
         print_note(f"error: {problem}")

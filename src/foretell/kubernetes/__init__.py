@@ -11,6 +11,7 @@ Start reading at `source_agents/`, which has the agents and follows a change thr
     diff/                           compares the objects of two revisions
     findings/                       checks what will fail or break
     exports/                        adds the real cluster's rules and objects to those checks
+    environments/                   compares two environments of one revision
     deployers/                      the rules by which a tool applies and deletes objects
     objects/                        reads objects, and knows how the API server treats them
 

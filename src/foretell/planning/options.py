@@ -2,12 +2,14 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
+from typing import Self
 
 from foretell.frozen import Frozen
 from foretell.model.inputs.exports import ExportFile
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId
 from foretell.model.status.plan_report import PlanReport
+from foretell.system.tree import WORKTREE
 
 ProgressCallback = Callable[[str, int, int, str], None]
 """Called with (deployment name, settled invocations, total invocations, wait reason).
@@ -53,6 +55,12 @@ class LocalPlanOptions(Frozen):
     plans_all: bool = False
     validates: bool = True
     exports: tuple[ExportFile, ...] = ()
+
+    @classmethod
+    def for_revision(cls, inventory: Path | None, revision: str, name: str = "") -> Self:
+        """Return the options to render only a head. They still need a commit as their base."""
+        base = "HEAD" if revision == WORKTREE else revision
+        return cls(inventory, base=base, head=revision, name=name)
 
 
 class PlanObserver(Frozen):

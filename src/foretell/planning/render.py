@@ -6,7 +6,8 @@ the name of an application, `RenderHints` lets the agent skip the sources that i
 
 import asyncio
 import re
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 from foretell.engine.in_memory import PlanRunner
@@ -33,6 +34,7 @@ from foretell.planning.names import (
     select_possible_parents,
 )
 from foretell.planning.options import LocalPlanOptions, PlanObserver
+from foretell.prose import ObjectKey
 from foretell.reasons import Reason
 from foretell.system.settings import Settings
 
@@ -54,6 +56,11 @@ class RenderedTarget(Frozen):
     def full_name(self) -> str:
         return "/".join(self.names)
 
+    @property
+    def application(self) -> str:
+        """The name of the application, or "" for the cluster itself."""
+        return "".join(self.names[3:])
+
     def list_objects(self, *, shows_secrets: bool) -> Iterator[dict[str, Any]]:
         """Yield the Kubernetes objects."""
         for result in self.outcome.results:
@@ -64,16 +71,27 @@ class RenderedTarget(Frozen):
             else:
                 yield from parse_objects(result.proposed, "the render")
 
-    def list_problems(self) -> Iterator[str]:
-        """Yield a message for each reason why objects are missing."""
+    def list_problems(self) -> Iterator[tuple[ObjectKey | None, str]]:
+        """Yield each reason why objects are missing, after its deployer if that is known."""
         if self.outcome.failure:
-            yield self.outcome.failure
+            yield None, self.outcome.failure
 
         for diagnostic in self.outcome.diagnostics:
             is_in_failure = diagnostic.reason is Reason.NEW_ERROR
             if diagnostic.hides_objects and not is_in_failure:
                 subject = f" for {diagnostic.subject}" if diagnostic.subject else ""
-                yield f"no render{subject}: {diagnostic.detail}"
+                yield diagnostic.about, f"no render{subject}: {diagnostic.detail}"
+
+
+@asynccontextmanager
+async def open_head(
+    options: LocalPlanOptions, settings: Settings, observer: PlanObserver
+) -> AsyncIterator[tuple[PlanRunner, list[DispatchContext]]]:
+    """Start the agents, and yield them with their input for each Kubernetes target."""
+    settings = settings.model_copy(update={"validate_objects": False})
+    change = await read_local_change(options, settings, observer.log, is_comparison=False)
+    async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
+        yield runner, await _list_contexts(change, runner)
 
 
 async def render_head(
@@ -88,10 +106,7 @@ async def render_head(
     Raises:
         InvalidRequest: The targets can't be listed, or none matches `name`.
     """
-    settings = settings.model_copy(update={"validate_objects": False})
-    change = await read_local_change(options, settings, observer.log, is_comparison=False)
-    async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
-        contexts = await _list_contexts(change, runner)
+    async with open_head(options, settings, observer) as (runner, contexts):
         paths = [get_path(context.side) for context in contexts]
         if matching := [context for context in contexts if matches(get_path(context.side), name)]:
             return await _render_all(runner, matching)
@@ -103,9 +118,8 @@ async def render_head(
         targets = []
         if directory is None or may_name_application(name, paths):
             parents = select_possible_parents(paths, name)
-            clusters = (context for context in contexts if get_path(context.side) in parents)
-            limited = [_limit_to_application(context, name) for context in clusters]
-            targets = await _render_all(runner, limited)
+            clusters = [context for context in contexts if get_path(context.side) in parents]
+            targets = await _render_all(runner, clusters, get_last_part(name))
             if selected := [target for target in targets if matches(target.names, name)]:
                 return selected
 
@@ -117,8 +131,10 @@ async def render_head(
         )
 
 
-async def _render_all(runner: PlanRunner, contexts: list[DispatchContext]) -> list[RenderedTarget]:
-    groups = await asyncio.gather(*(_render_target(runner, context) for context in contexts))
+async def _render_all(
+    runner: PlanRunner, contexts: list[DispatchContext], application: str = ""
+) -> list[RenderedTarget]:
+    groups = await asyncio.gather(*(render_target(runner, one, application) for one in contexts))
     return [target for group in groups for target in group]
 
 
@@ -141,20 +157,28 @@ async def _list_contexts(change: PlannedChange, runner: PlanRunner) -> list[Disp
     ]
 
 
-def _limit_to_application(context: DispatchContext, name: str) -> DispatchContext:
-    application = get_last_part(name)
-    if not _OBJECT_NAME.fullmatch(application):
-        return context  # a masked or shortened name isn't the one in the application's manifest
-    return replace(context, hints=RenderHints(**get_fields(context.hints), application=application))
+async def render_target(
+    runner: PlanRunner,
+    context: DispatchContext,
+    application: str = "",
+    *,
+    compares_environments: bool = False,
+) -> list[RenderedTarget]:
+    """Return the render of a target, followed by those of its applications.
 
-
-async def _render_target(runner: PlanRunner, context: DispatchContext) -> list[RenderedTarget]:
-    """Return the render of a target, followed by those of its applications."""
+    With the name of an `application`, the others may lack their objects.
+    """
     agent = runner.agents.find(context.agent.type)
     assert isinstance(agent, KubernetesAgent)
 
     compare = replace(context.compare, ignore=())
-    as_new = replace(context, current=None, revisions=None, compare=compare)
+    hints = RenderHints(
+        **get_fields(replace(context.hints, exports=())),
+        # A masked or shortened name isn't the one in the application's manifest.
+        application=application if _OBJECT_NAME.fullmatch(application) else None,
+        compares_environments=compares_environments,
+    )
+    as_new = replace(context, current=None, revisions=None, compare=compare, hints=hints)
     try:
         async with runner.concurrency:
             outcome = await agent.plan_masked(as_new, None)

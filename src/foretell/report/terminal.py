@@ -63,7 +63,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     layout = ReportLayout(report)
     print_diffs(console, layout.diffs, untruncated_format="json")
     for title, items in layout.folds:
-        _print_list(console, f"{title}:", items)
+        print_list(console, f"{title}:", items)
     _print_approvals(console, layout.approvals)
 
     _print_headline(console, layout)
@@ -86,7 +86,7 @@ def print_report(console: Console, report: CommitReport) -> None:
 def print_standing_notes(console: Console, report: CommitReport) -> None:
     """Print the notes that `print_report` leaves out."""
     title, items = ReportLayout(report).standing_notes
-    _print_list(console, f"{title}:", items)
+    print_list(console, f"{title}:", items)
 
 
 def _print_headline(console: Console, layout: ReportLayout) -> None:
@@ -97,11 +97,12 @@ def _print_headline(console: Console, layout: ReportLayout) -> None:
         console.print(Text("To see what Foretell finds here, run `foretell inventory discover`."))
 
 
-def _print_list(console: Console, title: str, items: Sequence[str]) -> None:
+def print_list(console: Console, title: str, items: Sequence[str], style: str = "dim") -> None:
+    """Print an empty line, the title and the items, unless there are none."""
     if items:
-        console.print(Text(f"\n{title}", style="dim"))
+        console.print(Text(f"\n{escape_invisible(title)}", style=style))
     for item in items:
-        _print_wrapped(console, Text(f"- {escape_invisible(item)}", style="dim"))
+        _print_wrapped(console, Text(f"- {escape_invisible(item)}", style=style))
 
 
 def _print_changes(console: Console, layout: ReportLayout) -> None:
@@ -164,7 +165,7 @@ def print_table[Row](console: Console, columns: Sequence[Column[Row]], rows: Ite
     """Print the rows as a table without borders."""
     table = Table(box=None, pad_edge=False, header_style="bold")
     for column in columns:
-        table.add_column(column.title, overflow="fold")
+        table.add_column(Text(escape_invisible(column.title)), overflow="fold")
     for row in rows:
         table.add_row(*(_format_cell(column.cell(row)) for column in columns))
 

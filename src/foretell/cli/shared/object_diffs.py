@@ -1,4 +1,4 @@
-"""Print the diff of one object, in the formats of `foretell diff`."""
+"""Print the diff of one object, in the formats of `foretell diff` and `foretell compare`."""
 
 from enum import StrEnum
 from itertools import islice
@@ -15,7 +15,7 @@ from foretell.text.invisible import escape_invisible
 
 
 class DiffOutput(StrEnum):
-    """`--output` of `foretell diff`."""
+    """`--output` of `foretell diff` and `foretell compare`."""
 
     TABLE = "table"
     UNIFIED = "unified"

@@ -47,6 +47,9 @@ WorkspaceOption = Annotated[
         help="The workspace's slug or id.",
     ),
 ]
+RevisionOption = Annotated[
+    str, typer.Option("--revision", metavar="REVISION", help="The revision to render.")
+]
 InventoryOption = Annotated[
     Path | None,
     typer.Option(

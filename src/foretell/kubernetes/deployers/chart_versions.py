@@ -51,6 +51,7 @@ class ChartVersion:
     (`changes_deployers` in findings/cluster.py). Fields with `compare=False` don't trigger that.
 
     Attributes:
+        dependencies: The name and the version or range of each one in Chart.yaml.
         content_digest: Covers the chart's files, but not the release's values.
         repeated_keys: (values file, path) for each key that a file sets more than once.
         values: The values that the release sets.
@@ -90,6 +91,8 @@ class ChartVersion:
     content_digest: str = ""
     unread_values: tuple[UnreadValue, ...] = field(default=(), repr=False)
     repeated_keys: tuple[tuple[str, str], ...] = ()
+
+    dependencies: tuple[tuple[str, str], ...] = field(default=(), compare=False)
 
     # Values:
     values: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)

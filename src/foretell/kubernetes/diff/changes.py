@@ -23,7 +23,7 @@ from foretell.kubernetes.diff.ignore import apply_ignore_rules
 from foretell.kubernetes.diff.minor_changes import classify_minor_changes, has_no_effect
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
-from foretell.kubernetes.diff.sides import PreparedObjects
+from foretell.kubernetes.diff.randomness.unstable_fields import UnstableValues
 from foretell.kubernetes.objects.identity import (
     KUSTOMIZE_HASH,
     Identity,
@@ -129,10 +129,10 @@ class _Display(Frozen):
 class Differ:
     """Compares pairs of objects, with the options and secrets of one comparison."""
 
-    def __init__(self, options: CompareOptions, sides: PreparedObjects) -> None:
+    def __init__(self, options: CompareOptions, secrets: Secrets, unstable: UnstableValues) -> None:
         self._options = options
-        self._unstable = sides.unstable
-        self._secrets = sides.secrets
+        self._unstable = unstable
+        self._secrets = secrets
 
     def diff(self, original: Pair) -> ObjectDiff:
         """Compare both versions of an object."""
@@ -270,11 +270,12 @@ class Differ:
     ) -> TextDiff:
         old_title = self._secrets.mask_title((pair.renamed_from or pair.identity).title)
         new_title = self._secrets.mask_title(pair.identity.title)
+        old_side, new_side = self._options.side_names
         has_context = pair.identity.title not in self._options.without_context
         return diff_texts(
             "" if pair.renamed_to else masked.old_yaml,  # a rename is shown under the new name
             masked.new_yaml,
-            names=(f"{old_title} (current)", f"{new_title} (proposed)"),
+            names=(f"{old_title} ({old_side})", f"{new_title} ({new_side})"),
             context=self._options.context if has_context else 0,
             fields=fields,
         )

@@ -123,7 +123,7 @@ def compare(
 
     sides = read_sides(base, head, options, secrets)
     pairs = pair_objects(sides.old, sides.new, sides.uncertain.keys())
-    differ = Differ(options, sides)
+    differ = Differ(options, sides.secrets, sides.unstable)
     diffs = [differ.diff(pair) for pair in pairs]
     diffs, deployer_warnings = deployers.predict(diffs, differ, sides)
     changes, unmasked = _collect_changes(diffs, sides)

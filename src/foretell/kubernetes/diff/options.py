@@ -61,6 +61,7 @@ class CompareOptions(Frozen):
         unrendered_inputs: The titles of objects that pass values to a chart or directory that
             wasn't rendered. Any of these values could be secret, so unchanged ones are omitted.
         base_source, head_source: The names of the two inputs in messages.
+        side_names: Their names in the header of a diff.
         locations: The origins of documents, by their text. Messages prefer them to line numbers.
     """
 
@@ -81,4 +82,5 @@ class CompareOptions(Frozen):
     unrendered_inputs: frozenset[str] = frozenset()
     base_source: str = "the current side"
     head_source: str = "the proposed side"
+    side_names: tuple[str, str] = ("current", "proposed")
     locations: NoRepr[Mapping[str, str]] = field(default_factory=dict)

@@ -158,7 +158,7 @@ def _match_in_namespace(old: _LinesByIdentity, new: _LinesByIdentity) -> dict[Id
     by_content = _match_by_key(old, new, key=lambda _, lines: lines or None)
     old, new = remove_matched(old, new, by_content)
 
-    by_name = _match_by_key(old, new, key=lambda identity, _: _strip_version_suffix(identity.name))
+    by_name = _match_by_key(old, new, key=lambda identity, _: strip_version_suffix(identity.name))
     old, new = remove_matched(old, new, by_name)
 
     by_similarity = match_similar(old, new, min_similarity=_MIN_RENAME_SIMILARITY)
@@ -197,10 +197,10 @@ def _match_by_key(
     return matches
 
 
-def _strip_version_suffix(name: str) -> str | None:
+def strip_version_suffix(name: str) -> str | None:
     """Return the name without the hash or version at its end, or None if it has neither.
 
-    >>> [_strip_version_suffix(name) for name in ("migrate-v1.2", "web-7f9c1", "web-https")]
+    >>> [strip_version_suffix(name) for name in ("migrate-v1.2", "web-7f9c1", "web-https")]
     ['migrate', 'web', None]
     """
     if kustomize_hash := KUSTOMIZE_HASH.search(name):

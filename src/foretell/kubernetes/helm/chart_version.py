@@ -56,6 +56,7 @@ def describe_chart(inputs: HelmInputs) -> ChartVersion:
     return ChartVersion(
         name=info.name,
         version=info.version,
+        dependencies=tuple((one.name, one.version) for one in info.dependencies),
         content_digest=info.content_digest,
         known_values=tuple(path for path in has_default if has_default[path]),
         unknown_values=tuple(path for path in has_default if not has_default[path]),

@@ -100,7 +100,7 @@ class PlaceholderSearch:
             try:
                 output = await self._context.run_helm(self._make_inputs(self._placeholders))
             except ChartError as error:
-                if self._context.access.base is None:  # no base revision to compare problems with
+                if not self._context.access.allows_placeholders:
                     raise
 
                 # If the last placeholders haven't changed the error, they aren't its cause. But a

@@ -300,7 +300,7 @@ async def _load_chart_and_values(context: RenderContext, release: Release) -> He
 
 async def _find_ci_settings(context: RenderContext, release: Release, chart: Chart) -> CiSettings:
     origin = release.chart
-    if not (release.is_installed_by_ci and context.access.base):
+    if not (release.is_installed_by_ci and context.access.allows_placeholders):
         return CiSettings()
 
     commands = await context.services.run_once(read_ci_commands, context.root)

@@ -145,6 +145,7 @@ def make_walk_side[C: BaseModel](
         assumes_sources=dispatch.assumes_sources,
         is_listed=dispatch.is_listed,
         base=dispatch.base,
+        allows_placeholders=dispatch.base is not None or _compares_environments(dispatch),
         own_chart=own_chart,
     )
     settings = RenderSettings(
@@ -188,6 +189,7 @@ def make_open_target[C: BaseModel](
         assumed_aliases=dispatch.side.guesses.assumed_aliases,
         application=dispatch.application,
         only_application=walk.only_application,
+        lists_sources=_compares_environments(dispatch),
         listed_applications=tuple(application.name for application in dispatch.applications),
         own_path=hints.own_path,
         enforcing_deployments=hints.enforcing_deployments,
@@ -209,6 +211,10 @@ def make_open_target[C: BaseModel](
         has_trusted_inventory=hints.has_trusted_inventory,
         borrowed_placeholders=dispatch.side.guesses.borrowed_placeholders,
     )
+
+
+def _compares_environments(dispatch: DispatchContext) -> bool:
+    return isinstance(dispatch.hints, RenderHints) and dispatch.hints.compares_environments
 
 
 def _select_own_exports(dispatch: DispatchContext) -> tuple[ExportFile, ...]:

@@ -158,7 +158,13 @@ class SourceFetcher(Frozen):
         self, reference: ChartReference, *, noun: str = "a chart"
     ) -> PulledChart:
         """Like `pull`, but also return the version and the digest that were found."""
-        allowed = self._authorize_chart(reference)
+        try:
+            return await self._pull_once(self._authorize_chart(reference), noun)
+        except NotRenderable as error:
+            error.chart = RemoteChart.from_reference(reference).name, reference.version
+            raise
+
+    async def _pull_once(self, allowed: AllowedChart, noun: str) -> PulledChart:
         chart = allowed.reference
         key = [repr(chart), chart.url.user, chart.url.password]  # `repr` omits the credentials
         # These two decide whether the pull may use this machine's credentials.

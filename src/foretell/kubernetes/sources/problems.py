@@ -222,6 +222,7 @@ class RenderProblem:
             The scope `FINGERPRINT` requires it.
         source_index: The entry of `DeploySpec.sources` that it comes from, if only from one.
         schema_path: For `FluxCheck.SCHEMA`, the object's kind and the keys of the refused field.
+        chart: See `NotRenderable`.
     """
 
     message: Text | str
@@ -235,12 +236,13 @@ class RenderProblem:
     cause: ProblemCause | None = None
     source_index: int | None = field(default=None, compare=False)
     schema_path: tuple[str, ...] = ()
+    chart: tuple[str, str] | None = field(default=None, compare=False)
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the problem of a source that may be valid, but that Foretell can't render."""
         cause = MissingObject(error.missing) if error.missing else None
-        return cls(error.text, error.diagnostic_reason, cause=cause)
+        return cls(error.text, error.diagnostic_reason, cause=cause, chart=error.chart)
 
     @property
     def identity(self) -> tuple[object, ...]:

@@ -25,6 +25,8 @@ class SourceAccess(Frozen):
         is_listed: The target is in `discovery.apps`, which also states this repository's URLs.
         base: The revision before the pull request, if there is one. Only the URLs that its files
             name get this machine's credentials.
+        allows_placeholders: A chart may get them for missing values, because its render is only
+            compared with another one.
         own_chart: A chart that the agent's config names. It needs no entry in `allowed_sources`.
     """
 
@@ -35,6 +37,7 @@ class SourceAccess(Frozen):
     assumes_sources: bool = False
     is_listed: bool = False
     base: Checkout | None = None
+    allows_placeholders: bool = False
     own_chart: NoRepr[ChartReference | None] = None
 
 

@@ -82,13 +82,16 @@ class RoundHints:
 
 @dataclass(frozen=True, slots=True)
 class RenderHints(RoundHints):
-    """The hints of `foretell render` for one application. A server never stores these.
+    """The hints of a command that renders one revision. A server never stores these.
 
     Attributes:
-        application: The name, namespace or kind of the only applications that need their objects.
+        application: The name, namespace or kind of the only applications that need their objects,
+            or None for all.
+        compares_environments: The objects aren't printed, but compared with another target's.
     """
 
-    application: str = ""
+    application: str | None = None
+    compares_environments: bool = False
 
 
 NO_HINTS = RoundHints()

@@ -88,6 +88,21 @@ class RemoteChange:
     can_move: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class SourceContents:
+    """One source of a render, for `foretell compare` and `foretell versions`.
+
+    Attributes:
+        release: The HelmRelease or helmfile release that deploys it, if one does.
+        objects: The keys of its objects. Never show them, because they aren't masked.
+        charts: The name and the version of each chart, as the files in git state them.
+    """
+
+    release: ObjectKey | None
+    objects: tuple[ObjectKey, ...] = field(repr=False)
+    charts: tuple[tuple[str, str], ...]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoundFacts:
     """The facts about one target. A server stores them in one JSON object with its `Evidence`.
@@ -104,6 +119,7 @@ class RoundFacts:
             diagnostic, so rendering their sources in another way can complete it.
         is_fully_shown: The diffs are proven to reflect every edit to templates and values, apart
             from minor version updates. Otherwise, the change needs review.
+        sources: Only set to compare environments, so a server never stores any.
     """
 
     shown_files: tuple[str, ...] = ()
@@ -115,6 +131,7 @@ class RoundFacts:
     lacks_only_deployers: bool = False
     remotes: tuple[RemoteChange, ...] = ()
     is_fully_shown: bool = False
+    sources: tuple[SourceContents, ...] = ()
 
 
 NO_FACTS = RoundFacts()

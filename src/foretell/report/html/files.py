@@ -3,6 +3,7 @@
 from foretell.model.status.commit_report import CommitReport
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.comparison import TargetReport
+from foretell.report.environments import ComparisonLayout
 from foretell.report.html.group_view import ObjectView, list_shared_objects
 from foretell.report.html.plan_rows import GroupRow
 from foretell.report.html.plan_view import TargetsView
@@ -33,6 +34,14 @@ def render_comparison_file(report: TargetReport, old_name: str, new_name: str) -
         highlights=report.highlights,
         columns=CHANGE_COLUMNS,
         rows=report.list_rows(),
+    )
+
+
+def render_environments_file(layout: ComparisonLayout) -> str:
+    """Return the result of `foretell compare` as HTML."""
+    rows = layout.comparison.versions.rows
+    return render_file(
+        "environments.html", layout=layout, columns=layout.version_columns, rows=rows
     )
 
 

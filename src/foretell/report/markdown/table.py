@@ -78,7 +78,7 @@ def _format_targets(targets: Sequence[TargetRollup], budget: int, reserved: int)
     max_rows = max(budget, 0) // MIN_ROW_LENGTH + 1
     rows = {index: format_table_row(columns, targets[index]) for index in ranked_indexes[:max_rows]}
 
-    header = _format_header(columns)
+    header = format_header(columns)
     is_truncated = len(rows) < len(targets) or len("\n".join([header, *rows.values()])) > budget
     if is_truncated:
         budget -= reserved
@@ -117,13 +117,14 @@ def _format_table[R](
         return f"| and {count} more {empty_cells}|"
 
     lines = {index: format_table_row(columns, row) for index, row in enumerate(rows)}
-    header = intro + _format_header(columns)
+    header = intro + format_header(columns)
     return join_lines_within_limit(
         header, lines, budget, total=total, describe_omitted=format_omission
     )
 
 
-def _format_header[R](columns: Sequence[Column[R]]) -> str:
+def format_header[R](columns: Sequence[Column[R]]) -> str:
+    """Return the head of a table. The titles aren't escaped."""
     titles = " | ".join(column.title for column in columns)
     return f"| {titles} |\n| {' | '.join('---' for _ in columns)} |"
 

@@ -39,6 +39,7 @@ from foretell.kubernetes.source_agents.compare.cluster_diff import (
     find_namesakes_by_cluster,
     list_clusters,
 )
+from foretell.kubernetes.source_agents.compare.contents import list_contents
 from foretell.kubernetes.source_agents.compare.environments import (
     find_exports,
     index_environments,
@@ -223,6 +224,8 @@ class ApplicationComparer(Frozen):
             uses=tuple(list_uses(self.target, self.pairs, application, mask)),
             lacks_only_deployers=is_unknown_only_by_unfollowed_deployers(application, outcome),
         )
+        if self.target.request.lists_sources:
+            facts = replace(facts, sources=tuple(list_contents(application, mask)))
         return replace(
             with_facts(outcome, facts),
             diagnostics=tuple(_mask_diagnostics(outcome.diagnostics, application, mask)),

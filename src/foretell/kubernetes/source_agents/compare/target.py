@@ -25,6 +25,7 @@ class CompareRequest(Frozen):
         assumed_aliases: The URLs that are only guessed to be the planned repository.
         application: The only application to report, or "".
         only_application: For `foretell render`: see `WalkRequest`. The others aren't compared.
+        lists_sources: Fill in `RoundFacts.sources`.
         listed_applications: The applications that the inventory lists as resources.
         own_path, enforcing_deployments, shown_files, exports: See `RoundHints`.
         own_exports: Those of the target's own cluster.
@@ -42,6 +43,7 @@ class CompareRequest(Frozen):
     assumed_aliases: tuple[str, ...]
     application: str
     only_application: str | None
+    lists_sources: bool
     listed_applications: tuple[str, ...]
     own_path: str
     enforcing_deployments: tuple[str, ...]
