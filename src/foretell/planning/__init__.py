@@ -9,8 +9,10 @@ a change and call it:
     drift.py            a commit's Terraform files, against the real infrastructure
 
 `destroy.py` marks the removed Terraform stacks that the change asks to destroy. `stacked.py`
-separates a pull request's own change from those of the pull requests below it. `exports.py` adds the
-exports of the clusters. `render.py` and `environments.py` render one revision, without a plan.
+separates a pull request's own change from those of the pull requests below it.
+
+`exports.py` adds the exports of the clusters. `render.py` and `environments.py` render one
+revision, without a plan.
 
 After `planner.py` has planned the known targets, these run in order:
 
