@@ -7,6 +7,7 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.model.inputs.context import Checkout
 from foretell.model.inputs.exports import ExportFile, list_cluster_names
+from foretell.model.inputs.inventory import Inventory
 from foretell.planning.change import PlannedChange
 from foretell.text.wording import join_names
 
@@ -22,7 +23,9 @@ def add_committed_exports(change: PlannedChange, trusted: Checkout) -> PlannedCh
     ]
     if not exports:
         return change
-    notes = (f"`discovery.exports`: {text}" for text in _describe_unknown(change, exports))
+    # Without the base's names, a change that renames a cluster sees that it loses its export.
+    unknown = _describe_unknown(exports, [one.inventory for one in change.all_inputs], change)
+    notes = (f"`discovery.exports`: {text}" for text in unknown)
     return _add_exports(replace(change, ambiguities=(*change.ambiguities, *notes)), exports)
 
 
@@ -30,7 +33,8 @@ def add_given_exports(change: PlannedChange, exports: Sequence[ExportFile]) -> P
     """Add the files of `--export`. Raises InvalidRequest for an unknown cluster."""
     if not exports:
         return change
-    if problem := next(_describe_unknown(change.whole or change, exports), None):
+    inventories = list_inventories((change.whole or change).all_inputs)
+    if problem := next(_describe_unknown(exports, inventories, change), None):
         raise InvalidRequest(f"--export: {problem}")
     return _add_exports(change, exports)
 
@@ -44,18 +48,22 @@ def _add_exports(change: PlannedChange, exports: Sequence[ExportFile]) -> Planne
     return replace(change, all_inputs=list(map(add, change.all_inputs)), whole=whole)
 
 
-def _describe_unknown(change: PlannedChange, exports: Sequence[ExportFile]) -> Iterator[str]:
-    inventories = list_inventories(change.all_inputs)
-    environments = {one.name for inventory in inventories for one in inventory.environments}
-    resources = {one.name for inventory in inventories for one in inventory.resources}
-    of_hubs = {
-        name
+def _describe_unknown(
+    exports: Sequence[ExportFile], inventories: Sequence[Inventory], change: PlannedChange
+) -> Iterator[str]:
+    clusters = {
+        (str(entry.get("environment") or ""), str(entry.get("name")))
         for entry in change.discovery.clusters
-        for name in list_cluster_names(str(entry.get("environment") or ""), str(entry.get("name")))
     }
+    for inventory in {id(one): one for one in inventories}.values():  # deployments may share one
+        environments = [environment.name for environment in inventory.environments]
+        for resource in inventory.resources:
+            # Only selectors can tell which environments have a resource that isn't discovered.
+            own = [resource.metadata["environment"]] if change.is_discovered else environments
+            clusters.update((environment, resource.name) for environment in own)
+
+    known = {name for cluster in clusters for name in list_cluster_names(*cluster)}
+    listed = join_names(sorted({one or name for one, name in clusters}), _MAX_LISTED_NAMES)
     for name in dict.fromkeys(export.cluster for export in exports):
-        environment, _, resource = name.partition("/")
-        is_resource = environment in environments and resource in resources
-        if not (name in environments or name in of_hubs or is_resource):
-            known = join_names(sorted(environments | of_hubs), _MAX_LISTED_NAMES) or "none"
-            yield f"no environment or cluster is named `{name}` (the repository has: {known})"
+        if name not in known:
+            yield f"no environment or cluster is named `{name}` (the repository has: {listed})"

@@ -40,6 +40,7 @@ FORMS: dict[str, str | bytes] = {
     "yaml": AS_YAML,
     "yaml with crlf": AS_YAML.replace("\n", "\r\n").encode("utf-8-sig"),
     "appended yaml": "".join(yaml.safe_dump(make_list(one)) for one in ITEMS),
+    "appended objects": "".join(map(yaml.safe_dump, (make_list(SECRET), CRD, SETTINGS))),
     "indented yaml": f"kind: List\nitems:\n{indent(yaml.safe_dump(ITEMS), '  ')}---\n",
     "yaml with a comment": AS_YAML.replace("\n- apiVersion: apie", "\n# x\n- apiVersion: apie"),
     "yaml stream": yaml.safe_dump_all(ITEMS),

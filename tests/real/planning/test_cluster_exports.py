@@ -132,13 +132,43 @@ async def test_an_export_is_no_target_but_hides_nothing_from_one(shop: Shop, exp
     assert "no environment or cluster is named `prd`" in result.comment
 
 
+async def test_a_change_cannot_escape_its_export_unnoticed(shop: Shop) -> None:
+    restricted = make("v1/Namespace", "shop", {"labels": {"tier": "restricted"}})
+    files = make_files(restricted, exports={"prod/eu": EXPORT, "dev": EXPORT})
+    paths = {"paths": {"k8s/live": ["prod/eu1"], "k8s/dev": ["dev"]}}
+    edits: Files = {
+        "foretell.yaml": make_files(apps=paths)["foretell.yaml"],
+        "k8s/prod/web.yaml": None,
+        "k8s/live/web.yaml": write_web("3Gi"),
+        "k8s/dev/namespace.yaml": join([make("v1/Namespace", "shop")]),
+    }
+    comment = (await shop.plan(files, edits, "--no-validate")).comment
+    assert "no environment or cluster is named `prod/eu`" in comment
+    assert "the new Namespace `shop` lacks labels that the exported one has" in comment
+
+
+async def test_an_inventory_with_deployments_has_exports_too(shop: Shop) -> None:
+    inventory = {
+        "discovery": {"exports": {"prod/eu": EXPORT}},
+        "jobAgents": [{"name": "manifests", "type": "manifests"}],
+        "environments": [{"name": "prod"}],
+        "resources": [{"identifier": "eu"}],
+        "deployments": [{"name": "web", "jobAgentConfig": {"path": "k8s/prod"}}],
+    }
+    files = {**make_files(LIMIT), "foretell.yaml": json.dumps(inventory)}
+    shop.propose(files, {"k8s/prod/web.yaml": write_web("3Gi")})
+    result = await shop.plan_on_laptop()
+    assert (result.code, "no effect" in result.text, "is named" in result.text) == (3, False, False)
+
+
 async def test_an_export_can_come_from_a_pipe(shop: Shop) -> None:
     branches = shop.propose(make_files(exports={}), {"k8s/dev/web.yaml": write_web("3Gi")})
     reader, writer = os.pipe()
     os.write(writer, write_export(LIMIT).encode())
     os.close(writer)
     try:
-        result = await shop.plan_pull_request(branches, "--export", f"dev=/dev/fd/{reader}")
+        options = [f"--export={name}=/dev/fd/{reader}" for name in ("prod", "dev")]
+        result = await shop.plan_pull_request(branches, *options)
     finally:
         os.close(reader)
     (finding,) = list_findings(result)
@@ -150,6 +180,7 @@ async def test_an_export_can_come_from_a_pipe(shop: Shop) -> None:
     [
         (EXPORT, "expected CLUSTER=FILE"),
         ("prod=gone.json", "cannot read gone.json"),
+        (f"dev/eu={EXPORT}", "is named `dev/eu`"),
         (f"prd={EXPORT}", "is named `prd` (the repository has: dev, prod)"),
     ],
 )

@@ -318,7 +318,8 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
     },
 }
 WITHOUT_SCENARIO = {
-    Check.RENDER_ERROR: "it repeats the message of `Reason.NEW_ERROR`, which has snapshots"
+    Check.RENDER_ERROR: "it repeats the message of `Reason.NEW_ERROR`, which has snapshots",
+    Check.MANUAL_EDIT: "it needs a cluster: `test_manual_edits.py` asserts both messages",
 }
 CASES = [(check, name) for check, scenarios in SCENARIOS.items() for name in scenarios]
 

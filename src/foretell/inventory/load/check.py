@@ -159,8 +159,11 @@ def _find_keys_without_effect(parsed: ParsedInventory) -> Iterator[Problem]:
         return
 
     if parsed.lists_deployments:
-        message = "has no effect, because the inventory lists deployments"
-        yield parsed.discovery[0].make_problem(message)
+        keys = parsed.discovery[0].model.model_fields_set
+        if keys != {"exports"}:
+            exception = " apart from `exports`" if "exports" in keys else ""
+            message = f"has no effect{exception}, because the inventory lists deployments"
+            yield parsed.discovery[0].make_problem(message)
         return
 
     for entries in (parsed.agents, parsed.environments, parsed.resources):

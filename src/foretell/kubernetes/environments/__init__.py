@@ -1,5 +1,7 @@
 """Compare the environments of one revision. This package is pure.
 
+Start reading at `comparison.py`.
+
     applications.py    the input: each application's objects in one cluster
     names.py           removes an environment's name from a text, to pair `web-stg` with `web`
     alignment.py       hides the differences of two objects that are only that name

@@ -1,6 +1,6 @@
 """Read the exports of a cluster from the trunk's checkout, or from the files of a job."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from foretell.engine.agent.repository import fetch_checkout
@@ -8,10 +8,12 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.exports.selection import ExportSelection, LocalExport, select_exported
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterObject
+from foretell.kubernetes.objects.identity import NAMESPACE, read_group_kind
 from foretell.kubernetes.sources.services import RenderServices
 from foretell.model.inputs.exports import ExportFile
 from foretell.system.isolation.process import ProcessError
 from foretell.system.tree import safe_join
+from foretell.text.nested import get_map
 
 
 async def read_exports(
@@ -40,7 +42,24 @@ async def read_exports(
         names = ", ".join(file.name for file in files)
         problem = f"{names} takes too much time or memory to read. Export JSON, or fewer objects"
         selection = ExportSelection(problems=[problem])
+    problems += _list_replaced_namespaces(selection, cluster)
     return replace(selection, problems=[*problems, *selection.problems])
+
+
+def _list_replaced_namespaces(selection: ExportSelection, cluster: ClusterInput) -> Iterator[str]:
+    """Git wins, although applying a new manifest keeps the labels that policies select by."""
+    added = {
+        values.name: get_map(values.after[0], "metadata", "labels")
+        for application in cluster.applications
+        for values in application.unmasked.changes
+        if values.after and not values.before and read_group_kind(values.after[0]) == NAMESPACE
+    }
+    for live in selection.live_objects:
+        name = live["metadata"]["name"]
+        if read_group_kind(live) == NAMESPACE and name in added:
+            labels = get_map(live, "metadata", "labels").keys() - {"kubernetes.io/metadata.name"}
+            if labels - added[name].keys():
+                yield f"the new Namespace `{name}` lacks labels that the exported one has"
 
 
 async def _locate(export: ExportFile, services: RenderServices) -> Path:

@@ -10,6 +10,7 @@ Error messages never quote the file.
 import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,7 @@ _ADVICE = "Export it again with `kubectl get --output json`"
 _BETWEEN_JSON_DOCUMENTS = re.compile(r"\n\}\s*+(?=\{)")
 """kubectl indents its JSON, so this matches only where `>>` has appended another document."""
 _YAML_SEPARATOR = re.compile(r"\n---[^\n]*+")
+_YAML_START = re.compile(r"(?m)^apiVersion:")
 _YAML_ITEMS = re.compile(
     r"(?m)^items:\n(?P<items>(?P<indent> *+)- .*+\n(?:(?:- .*+|[ #].*+)?\n)*+)"
 )
@@ -125,7 +127,7 @@ def _list_json(text: str, source: str) -> Iterator[ExportedObject]:
 
 def _list_yaml(text: str, source: str) -> Iterator[ExportedObject]:
     """Cut the items out of their lists. Those and any other documents are parsed one by one."""
-    for document in _YAML_SEPARATOR.split(f"\n{text}\n"):
+    for document in _split_yaml(text):
         blocks = list(_YAML_ITEMS.finditer(f"{document}\n"))
         for block in blocks:
             indent = block["indent"]
@@ -137,6 +139,13 @@ def _list_yaml(text: str, source: str) -> Iterator[ExportedObject]:
                 yield _describe(head, content, location)
         if not blocks:
             yield from _list_parsed(document, source)
+
+
+def _split_yaml(text: str) -> Iterator[str]:
+    """Split at `---`, and where `>>` has appended an output, which starts with `apiVersion`."""
+    for part in _YAML_SEPARATOR.split(f"\n{text}"):
+        _, *appended = [match.start() for match in _YAML_START.finditer(part)] or [0]
+        yield from (part[start:end] for start, end in pairwise([0, *appended, len(part)]))
 
 
 def _list_parsed(document: str, source: str) -> Iterator[ExportedObject]:

@@ -158,7 +158,7 @@ class ClusterInput(Frozen):
         validates_all: Send even harmless updates to the API server.
         live_objects: The real cluster's version of the compared objects, from its export. Never
             show one of their values.
-        export_problems: A message for each export that can't be read.
+        export_problems: Why an export, or a part of it, isn't used.
     """
 
     applications: Sequence[ComparedApplication]

@@ -186,6 +186,14 @@ _SCOPE = {"scope": "*"}
 _MATCH = {"matchPolicy": "Equivalent", "namespaceSelector": {}, "objectSelector": {}}
 _WEBHOOK = _CLIENT | _MATCH | {"failurePolicy": "Fail", "rules": _SCOPE, "timeoutSeconds": 10}
 _RESOURCES = _MATCH | {"excludeResourceRules": _SCOPE, "resourceRules": _SCOPE}
+_CSI_DRIVER = {
+    "attachRequired": True,
+    "fsGroupPolicy": "ReadWriteOnceWithFSType",
+    "volumeLifecycleModes": ["Persistent"],
+    **dict.fromkeys(
+        ("podInfoOnMount", "requiresRepublish", "seLinuxMount", "storageCapacity"), False
+    ),
+}
 _DEFINITION = {
     "conversion": {"strategy": "None", "webhook": _CLIENT},
     "names": {
@@ -199,7 +207,11 @@ _BY_KIND: Mapping[GroupKind, Defaults] = {
     ("", "Endpoints"): {"subsets": {"ports": _PORTS}},
     ("", "LimitRange"): {"spec": {"limits": _LIMITS}},
     ("", "PersistentVolume"): {
-        "spec": {"persistentVolumeReclaimPolicy": "Retain", "volumeMode": "Filesystem"}
+        "spec": {
+            "hostPath": {"type": ""},
+            "persistentVolumeReclaimPolicy": "Retain",
+            "volumeMode": "Filesystem",
+        }
     },
     ("", "PersistentVolumeClaim"): _CLAIM,
     ("", "Pod"): {"spec": _POD | {"enableServiceLinks": True}},
@@ -217,6 +229,7 @@ _BY_KIND: Mapping[GroupKind, Defaults] = {
         "globalDefault": False,
         "preemptionPolicy": "PreemptLowerPriority",
     },
+    ("storage.k8s.io", "CSIDriver"): {"spec": _CSI_DRIVER},
     ("storage.k8s.io", "StorageClass"): {
         "reclaimPolicy": "Delete",
         "volumeBindingMode": "Immediate",

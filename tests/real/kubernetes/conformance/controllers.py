@@ -15,8 +15,10 @@ import yaml
 
 from foretell.text.nested import get_field, get_map, get_maps
 from tests.real.kubernetes.conformance.objects import LiveObjects, is_terminating
-from tests.real.kubernetes.conformance.scenario import ROOT, Json, Scenario
+from tests.real.kubernetes.conformance.scenario import NS, ROOT, URL, Json, Scenario
 from tests.real.kubernetes.conformance.servers import Servers
+from tests.support.argocd.repository import Repository
+from tests.support.git import Files
 from tests.support.waiting import TIMEOUT
 
 _MAX_STEPS = 30
@@ -220,3 +222,14 @@ class FluxController(Controller):
             timeout=TIMEOUT,
         )
         return process.stderr if process.returncode else ""
+
+
+def commit(controller: Controller, files: Files) -> str:
+    repository, namespace = Repository(controller.repository), controller.objects.namespace
+    for template, content in files.items():
+        name = template.replace(NS, namespace)
+        if content is None:
+            (repository.directory / name).unlink()
+        else:
+            repository.write(name, str(content).replace(URL, controller.url).replace(NS, namespace))
+    return repository.commit()

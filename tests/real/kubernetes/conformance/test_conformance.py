@@ -27,11 +27,15 @@ from tests.real.kubernetes.conformance import (
     generated_scenarios,
     helm_scenarios,
 )
-from tests.real.kubernetes.conformance.controllers import ArgoController, Controller, FluxController
-from tests.real.kubernetes.conformance.scenario import NS, URL, Json, Scenario
+from tests.real.kubernetes.conformance.controllers import (
+    ArgoController,
+    Controller,
+    FluxController,
+    commit,
+)
+from tests.real.kubernetes.conformance.scenario import Json, Scenario
 from tests.real.kubernetes.conformance.servers import start_servers
-from tests.support.argocd.repository import Repository
-from tests.support.git import Files, run_git
+from tests.support.git import run_git
 from tests.support.kubernetes.api_server import FindTool
 from tests.support.kubernetes.generated_options import list_fields
 
@@ -121,17 +125,6 @@ def run_scenario(controller: Controller, scenario: Scenario) -> Run:
     head = commit(controller, scenario.edits)
     errors = controller.deploy(head)
     return Run(directory, base, head, Observation(before, controller.objects.read_all(), errors))
-
-
-def commit(controller: Controller, files: Files) -> str:
-    repository, namespace = Repository(controller.repository), controller.objects.namespace
-    for template, content in files.items():
-        name = template.replace(NS, namespace)
-        if content is None:
-            (repository.directory / name).unlink()
-        else:
-            repository.write(name, str(content).replace(URL, controller.url).replace(NS, namespace))
-    return repository.commit()
 
 
 @pytest.fixture(scope="module")

@@ -15,10 +15,9 @@ from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.settings import make_settings
 from tests.real.kubernetes.conformance import argo_scenarios, flux_scenarios
-from tests.real.kubernetes.conformance.controllers import ArgoController, FluxController
+from tests.real.kubernetes.conformance.controllers import ArgoController, FluxController, commit
 from tests.real.kubernetes.conformance.scenario import NS, ROOT, Json, Scenario, crd
 from tests.real.kubernetes.conformance.servers import Servers, start_servers
-from tests.real.kubernetes.conformance.test_conformance import commit
 from tests.support.canary import assert_absent
 from tests.support.git import commit_files, run_git
 from tests.support.kubernetes.api_server import FindTool
@@ -237,6 +236,11 @@ def test_an_untouched_release_has_no_live_diff(
     pod["spec"] |= {"volumes": volumes, "serviceAccountName": "web", "hostNetwork": False}
     controlled = {"selector": web["spec"]["selector"], "template": pod}
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1024Mi"}}}
+    volume = {
+        "accessModes": ["ReadWriteOnce"],
+        "capacity": {"storage": "1Gi"},
+        "hostPath": {"path": "/a"},
+    }
     job = {"template": {"spec": pod["spec"] | {"restartPolicy": "Never"}}}
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     objects = [
@@ -245,6 +249,8 @@ def test_an_untouched_release_has_no_live_diff(
         make_queue("q"),
         make("v1/Secret", "b", stringData={"a": "b"}),
         make("v1/PersistentVolumeClaim", "c", spec=claim),
+        make("storage.k8s.io/v1/CSIDriver", helm, spec={"attachRequired": False}),
+        make("v1/PersistentVolume", helm, spec=volume),
         make("apps/v1/DaemonSet", "d", spec=controlled),
         make(
             "apps/v1/StatefulSet",

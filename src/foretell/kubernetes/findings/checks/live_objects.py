@@ -49,7 +49,7 @@ _EMPTY_VALUES: tuple[object, ...] = ("", [], {})
 
 
 def check_exports(cluster: Transition) -> Iterator[RawFinding]:
-    """Report the exports that can't be read."""
+    """Report the exports that aren't used in full."""
     for problem in cluster.input.export_problems:
         yield report_unchecked(f"the cluster's export, because {problem}", may_refuse=True)
 
