@@ -88,6 +88,7 @@ class EnvironmentComparison(Frozen):
         one_sided: The objects that only one side has.
         uncertain: Those that may be among the other side's objects that can't be rendered.
         changes: The paired objects that differ, from the first side to the second.
+        unknown_values: A line for each object or application with values that no render shows.
         hidden: The number of values that differ only in the name of the environment.
         assumptions: The guesses and placeholders that the renders rest on.
     """
@@ -97,6 +98,7 @@ class EnvironmentComparison(Frozen):
     uncertain: Sequence[UnpairedObjects]
     uneven: Sequence[UnevenApplication]
     changes: tuple[ResourceChange, ...]
+    unknown_values: Sequence[str]
     hidden: int
     assumptions: Sequence[str]
 
@@ -106,4 +108,4 @@ class EnvironmentComparison(Frozen):
         rows = self.versions.rows
         if self.one_sided or self.uneven or self.changes or any(row.differs for row in rows):
             return True
-        return None if rows or self.versions.problems else False
+        return None if rows or self.versions.problems or self.unknown_values else False

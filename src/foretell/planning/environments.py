@@ -35,9 +35,15 @@ _MAX_LISTED_NAMES = 20
 
 
 class _Selection(Frozen):
-    """The applications of one target that a name selects, and all renders, for their secrets."""
+    """The applications of one target that a name selects.
 
-    applications: Sequence[LocatedApplication]
+    Attributes:
+        hiding: Where none matches, the problems of the other applications that may hide one.
+        targets: All renders, for their secrets.
+    """
+
+    matching: Sequence[LocatedApplication]
+    hiding: Sequence[LocatedApplication]
     targets: Sequence[RenderedTarget]
 
 
@@ -64,11 +70,11 @@ async def render_locations(
             *(_render(runner, one, options.name) for one in _narrow(needed, options.name))
         )
 
-    selected = (one for selection in selections for one in selection.applications)
-    applications = [one for one in selected if is_chosen(one.location)]
+    applications = [one for each in selections for one in each.matching if is_chosen(one.location)]
+    hiding = [one for each in selections for one in each.hiding if is_chosen(one.location)]
     targets = [target for selection in selections for target in selection.targets]
     if options.name and not applications:
-        raise _make_unknown_application_error(options.name, targets)
+        raise _make_unknown_application_error(options.name, targets, hiding)
 
     outcomes = [target.outcome for target in targets]
     problems = {message for application in applications for message in application.problems}
@@ -76,7 +82,9 @@ async def render_locations(
     diagnostics = (diagnostic for outcome in outcomes for diagnostic in outcome.diagnostics)
     return RenderedLocations(
         locations=locations,
-        applications=unify_names(applications),
+        applications=unify_names([*applications, *hiding]),
+        declared=frozenset(one for context in needed for one in _list_declared(context)),
+        version_tag=needed[0].side.version.tag,
         secrets=frozenset(secret for one in unmasked if one for secret in one.secrets),
         secret_names=_merge_secret_names(needed),
         has_errors=any(outcome.failure in problems for outcome in outcomes),
@@ -108,6 +116,11 @@ def _list_locations(side: Side) -> list[Location]:
     entries = (one for one in get_maps(side.agent_config, "clusters") if one.get("environment"))
     of_hub = (Location(str(one["environment"]), str(one.get("name") or "")) for one in entries)
     return [_read_location(side), *of_hub]
+
+
+def _list_declared(context: DispatchContext) -> list[Location]:
+    own, *of_hub = _list_locations(context.side)
+    return of_hub or ([] if context.is_guessed else [own])
 
 
 def _choose_locations(names: Sequence[str], known: set[Location]) -> list[Location]:
@@ -180,7 +193,6 @@ async def _render(runner: PlanRunner, context: DispatchContext, name: str) -> _S
 
 
 def _select(targets: Sequence[RenderedTarget], side: Side, name: str) -> _Selection:
-    """Without a match, keep the problems that may hide one."""
     matching = []
     hiding = []
     for target in targets:
@@ -192,7 +204,7 @@ def _select(targets: Sequence[RenderedTarget], side: Side, name: str) -> _Select
                 hiding.append(replace(application, objects=(), charts=()))
 
     found = {application.location for application in matching}
-    return _Selection([*matching, *(one for one in hiding if one.location not in found)], targets)
+    return _Selection(matching, [one for one in hiding if one.location not in found], targets)
 
 
 def _list_applications(target: RenderedTarget, side: Side) -> Iterator[LocatedApplication]:
@@ -204,12 +216,17 @@ def _list_applications(target: RenderedTarget, side: Side) -> Iterator[LocatedAp
         objects[release_by_object.get(ClusterObject.read(manifest).identity.key)].append(manifest)
 
     charts = defaultdict[ObjectKey | None, list[tuple[str, str]]](list)
+    keys_from_ci = defaultdict[ObjectKey | None, list[str]](list)
     for source in sources:
         charts[source.release] += source.charts
+        keys_from_ci[source.release] += source.keys_from_ci
     problems = defaultdict[ObjectKey | None, list[str]](list)
     for deployer, message in target.list_problems():
         problems[deployer if deployer in charts else None].append(message)
 
+    # The problem of a release has no subject if its application has the same name.
+    incomplete = [source.release for source in sources if source.lacks_objects]
+    may_lack_deployers = bool(target.outcome.failure) or not incomplete or None in incomplete
     location, *other_locations = _list_destinations(target, side)
     for release in dict.fromkeys((*objects, *charts, *problems)):
         if not (objects[release] or charts[release] or problems[release]):
@@ -220,8 +237,11 @@ def _list_applications(target: RenderedTarget, side: Side) -> Iterator[LocatedAp
             deployment=side.deployment["slug"],
             objects=objects[release],
             charts=charts[release],
+            keys_from_ci=keys_from_ci[release],
             problems=problems[release],
-            may_hide_applications=release is None and bool(problems[release]),
+            may_hide_applications=release is None
+            and bool(problems[release])
+            and may_lack_deployers,
         )
         yield application
         if application.may_hide_applications:
@@ -240,7 +260,12 @@ def _list_destinations(target: RenderedTarget, side: Side) -> list[Location]:
     return locations or [own]
 
 
-def _make_unknown_application_error(name: str, targets: Sequence[RenderedTarget]) -> InvalidRequest:
+def _make_unknown_application_error(
+    name: str, targets: Sequence[RenderedTarget], hiding: Sequence[LocatedApplication]
+) -> InvalidRequest:
     names = sorted({target.application or target.names[0] for target in targets})
     listed = join_names(names, _MAX_LISTED_NAMES)
-    return InvalidRequest(f"found no application {name!r} (the environments have: {listed})")
+    message = f"found no application {name!r} (the environments have: {listed})"
+    if hiding:
+        message += f". It may be in {hiding[0].name}, which has a problem: {hiding[0].problems[0]}"
+    return InvalidRequest(message)

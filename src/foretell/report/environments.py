@@ -104,8 +104,8 @@ class ComparisonLayout:
             ending = ". More is unknown" if comparison.versions.problems else ""
             return f"{subject} differ: {', '.join(self._count_differences())}{ending}"
         if comparison.has_differences is None:
-            return f"Unknown whether {subject} differ: they're equal as far as they are known"
-        return f"{subject} are equal"
+            return f"Unknown whether {subject} differ: not everything can be compared"
+        return f"{subject} are equal" + (" apart from their names" if comparison.hidden else "")
 
     def _count_differences(self) -> Iterator[str]:
         comparison = self.comparison
@@ -138,6 +138,10 @@ class ComparisonLayout:
             FoldedList("Clusters that differ from each other", list(self._describe_uneven())),
             list_problems(comparison.versions),
             FoldedList("Not compared, because the other side is incomplete", uncertain),
+            FoldedList(
+                "Not compared, because the values are random or set elsewhere",
+                comparison.unknown_values,
+            ),
             FoldedList("Assumptions", comparison.assumptions),
         )
         return [one for one in lists if one.items]
@@ -178,6 +182,7 @@ class ComparisonLayout:
             "notCompared": list(map(_make_unpaired_document, comparison.uncertain)),
             "unevenClusters": [one._asdict() for one in comparison.uneven],
             "changes": [make_change_document(one, full=full) for one in comparison.changes],
+            "unknownValues": comparison.unknown_values,
             "hidden": comparison.hidden,
             "assumptions": comparison.assumptions,
         }

@@ -79,7 +79,7 @@ def test_differences_in_only_the_name_are_counted_and_shown_on_request(foretell:
     assert code == 0
     assert output.splitlines()[-2:] == [
         "Hid 7 differences in only the name. --show-names shows them.",
-        "staging and production are equal",
+        "staging and production are equal apart from their names",
     ]
 
     code, output = foretell(*command, "--show-names")
@@ -171,6 +171,23 @@ def test_versions_marks_the_rows_that_differ(foretell: Command) -> None:
 
     (row,) = json.loads(foretell("versions", "cache", "-o", "json")[1])["versions"]
     assert row["environments"]["staging"] == [{"version": "1.3.0", "clusters": []}]
+
+
+def test_another_image_or_tag_is_a_difference_of_versions(foretell: Command) -> None:
+    edit(write_web("-stg", image="old:1"))
+    assert [(row["name"], row["differs"]) for row in compare(foretell)["versions"]] == [
+        ("old", True),
+        ("web", True),
+    ]
+    edit(write_web("-stg", image="web:1-stg"))
+    assert "-        image: web:1-stg" in foretell("compare", "staging", "production")[1]
+
+
+def test_an_application_that_one_cluster_lacks_is_named(foretell: Command) -> None:
+    entry = "      api: [staging, production/eu]\n"
+    write_files(Path(), {"foretell.yaml": LIST + entry, "api/a.yaml": join([workload()])})
+    (uneven,) = compare(foretell, "api")["unevenClusters"]
+    assert (uneven["application"], uneven["shown"], uneven["others"]) == ("api", "eu", ["us"])
 
 
 def test_a_hub_has_the_environments_of_its_clusters(foretell: Command) -> None:

@@ -52,7 +52,7 @@ class Aligner:
             return old
 
         def align_child(key: Any, other: Any) -> Any:
-            if other is None:
+            if other is None or (key == "image" and _has_other_tag(old[key], new[other])):
                 return old[key]
             masked = get_at(masked_old, (key,)), get_at(masked_new, (other,))
             return self._align(old[key], new[other], *masked)
@@ -106,6 +106,14 @@ class Aligner:
                 if key is not None and (matches := candidates.get(self._erase_old(key))):
                     pairs[index] = matches.pop()
         return pairs
+
+
+def _has_other_tag(old: object, new: object) -> bool:
+    """`web:1-stg` and `web:1` are different builds."""
+    tags = {
+        image.rpartition(":")[2] for image in (old, new) if isinstance(image, str) and ":" in image
+    }
+    return len(tags) > 1
 
 
 def _read_name(item: object) -> str | None:

@@ -30,10 +30,10 @@ class LocatedApplication(Frozen):
     """A chart, an overlay, a Flux or Argo CD application, or one of its Helm releases.
 
     Attributes:
-        deployment: The slug of the deployment that has it. Clusters are expected to have the same
-            applications only if they share a deployment.
+        deployment: The slug of the deployment that has it.
         objects: With their secrets. Never show them.
         charts: The name and the version of each.
+        keys_from_ci: See `SourceContents`.
         problems: Why some of its objects are missing.
         may_hide_applications: The missing objects may include Flux or Argo CD objects.
     """
@@ -43,6 +43,7 @@ class LocatedApplication(Frozen):
     deployment: str
     objects: NoRepr[Sequence[KubeObject]] = ()
     charts: Sequence[tuple[str, str]] = ()
+    keys_from_ci: Sequence[str] = ()
     problems: Sequence[str] = ()
     may_hide_applications: bool = False
 
@@ -51,12 +52,16 @@ class RenderedLocations(Frozen):
     """The applications of some environments or clusters.
 
     Attributes:
+        declared: The clusters that an inventory names, as opposed to those guessed from a path.
+        version_tag: It stands for the version that a deployment is requested with.
         secrets: Those of all applications, because one environment may have a copy of another's.
         has_errors, assumptions: See `VersionTable` and `EnvironmentComparison`.
     """
 
     locations: Sequence[Location]
     applications: Sequence[LocatedApplication]
+    declared: frozenset[Location]
+    version_tag: str
     secrets: NoRepr[frozenset[str]]
     secret_names: SecretNames
     has_errors: bool

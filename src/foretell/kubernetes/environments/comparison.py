@@ -12,6 +12,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.changes import Differ
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
+from foretell.kubernetes.diff.randomness.random_text import RANDOM_PLACEHOLDER
 from foretell.kubernetes.diff.randomness.unstable_fields import find_unstable_values
 from foretell.kubernetes.environments.alignment import Aligner
 from foretell.kubernetes.environments.applications import (
@@ -23,15 +24,21 @@ from foretell.kubernetes.environments.applications import (
 from foretell.kubernetes.environments.names import list_spellings, make_erasers
 from foretell.kubernetes.environments.pairing import (
     ApplicationMember,
+    PairedMembers,
     map_generated_names,
     pair_members,
 )
 from foretell.kubernetes.environments.versions import make_version_table
+from foretell.kubernetes.findings.pods import format_field
+from foretell.kubernetes.objects.identity import CRD
+from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 from foretell.model.environments import EnvironmentComparison, UnevenApplication, UnpairedObjects
 from foretell.model.results.change import Action, ResourceChange
 from foretell.model.results.change_summary import assess_change
 from foretell.secrets.masking import Secrets
-from foretell.text.nested import is_equal
+from foretell.text.encoded_text import decode_text
+from foretell.text.nested import find_scalars, is_equal
+from foretell.text.wording import join_names
 
 
 class _Side(Frozen):
@@ -93,17 +100,42 @@ def compare_locations(
         uncertain=uncertain,
         uneven=[*old.uneven, *new.uneven],
         changes=tuple(changes),
+        unknown_values=sorted({*_list_unknown_fields(paired, secrets), *_list_ci_values(old, new)}),
         hidden=aligner.hidden,
         assumptions=rendered.assumptions,
     )
 
 
+def _list_unknown_fields(paired: PairedMembers, secrets: Secrets) -> Iterator[str]:
+    """A placeholder is equal on both sides, but the text that it replaces may not be."""
+    for _, member in paired.pairs:
+        paths = []
+        for path, value in find_scalars(member.value if member.identity.group_kind != CRD else {}):
+            text = str(value)
+            if member.identity.kind == "Secret" and (decoded := decode_text(text)):
+                text = decoded.text
+            if RANDOM_PLACEHOLDER in text or PLACEHOLDER_PREFIX in text:
+                paths.append(format_field(member.value, path))
+        if paths:
+            fields = secrets.mask_text(join_names(paths))
+            yield f"{secrets.mask_title(member.identity.title)}: {fields}"
+
+
+def _list_ci_values(*sides: _Side) -> Iterator[str]:
+    for application in (one for side in sides for one in side.shown if one.keys_from_ci):
+        yield f"{application.name}: your CI sets {join_names(application.keys_from_ci)}"
+
+
 def _list_clusters(rendered: RenderedLocations, location: Location) -> Mapping[str, set[str]]:
-    """Return the clusters of each deployment."""
+    """Return the clusters that should have the applications of each deployment.
+
+    Those are all that are declared. A guessed one may only be a directory of that deployment.
+    """
+    declared = {one.cluster for one in rendered.declared if location.overlaps(one)} - {""}
     clusters = defaultdict[str, set[str]](set)
     for one in rendered.applications:
         if one.location.cluster and location.overlaps(one.location):
-            clusters[one.deployment].add(one.location.cluster)
+            clusters[one.deployment] |= {one.location.cluster, *declared}
     return clusters
 
 

@@ -1,5 +1,6 @@
 """List the images and chart versions of each application in each environment."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
@@ -22,9 +23,11 @@ from foretell.text.nested import find_maps, get_field, get_maps
 
 type _Kind = Literal["chart", "image"]
 
+_IMAGE_KEY = re.compile(r"(?i)image|tag\b|version|digest")
+
 
 class _Use(NamedTuple):
-    """A chart or image in one cluster. A chart has no `repository`."""
+    """A chart or image in one cluster. A chart has no `repository`. "" is an unknown version."""
 
     cluster: str
     repository: str
@@ -38,7 +41,7 @@ def make_version_table(rendered: RenderedLocations) -> VersionTable:
     uses: dict[tuple[str, _Kind, str], dict[Location, list[_Use]]] = defaultdict(dict)
     for location, by_name in applications.items():
         for application in (one for group in by_name.values() for one in group):
-            for kind, name, use in _list_uses(application, mask):
+            for kind, name, use in _list_uses(application, rendered.version_tag, mask):
                 uses[application.name, kind, name].setdefault(location, []).append(use)
 
     rows = [_make_row(*key, uses=uses[key], applications=applications) for key in sorted(uses)]
@@ -46,16 +49,22 @@ def make_version_table(rendered: RenderedLocations) -> VersionTable:
     return VersionTable(names, rows, rendered.list_problems(), rendered.has_errors)
 
 
-def _list_uses(application: LocatedApplication, mask: Mask) -> Iterator[tuple[_Kind, str, _Use]]:
+def _list_uses(
+    application: LocatedApplication, version_tag: str, mask: Mask
+) -> Iterator[tuple[_Kind, str, _Use]]:
     cluster = application.location.cluster
     for name, version in application.charts:
         yield "chart", name, _Use(cluster, "", version)
 
     erase = NameEraser(list_spellings(*application.location)).erase
+    may_be_replaced = any(map(_IMAGE_KEY.search, application.keys_from_ci))
     for image in {image for manifest in application.objects for image in _find_images(manifest)}:
         repository, version = _split_image(mask(image))
-        name = repository.rpartition("/")[2]
-        yield "image", erase(name) or name or "(no name in git)", _Use(cluster, repository, version)
+        last = repository.rpartition("/")[2]
+        name = erase(last) or last or "(no name in git)"
+        yield "image", name, _Use(cluster, repository, "" if version_tag in version else version)
+        if may_be_replaced:
+            yield "image", name, _Use(cluster, repository, "")
 
 
 def _find_images(manifest: KubeObject) -> Iterator[str]:
@@ -99,16 +108,19 @@ def _make_row(
     shows_repository = _has_several_repositories(uses)
     versions = {}
     unknown_in = []
+    is_lacking = False
     for location, by_name in applications.items():
         own = uses.get(location, ())
         if known := [use for use in own if _is_known(use.version)]:
             versions[str(location)] = _list_versions(known, shows_repository=shows_repository)
         if len(known) < len(own) or (not own and may_lack(by_name, application)):
             unknown_in.append(str(location))
+        elif not own and application in by_name:
+            is_lacking = True
 
     distinct = {tuple(one.version for one in listed) for listed in versions.values()}
     is_uneven = any(one.clusters for listed in versions.values() for one in listed)
-    differs: bool | None = len(distinct) > 1 or is_uneven
+    differs: bool | None = len(distinct) > 1 or is_uneven or is_lacking
     if unknown_in and not differs:
         differs = None
     return VersionRow(application, kind, name, versions, unknown_in, differs)

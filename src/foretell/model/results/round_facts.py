@@ -96,11 +96,14 @@ class SourceContents:
         release: The HelmRelease or helmfile release that deploys it, if one does.
         objects: The keys of its objects. Never show them, because they aren't masked.
         charts: The name and the version of each chart, as the files in git state them.
+        keys_from_ci: The Helm values that the real deployment sets, and the render lacks.
     """
 
     release: ObjectKey | None
     objects: tuple[ObjectKey, ...] = field(repr=False)
     charts: tuple[tuple[str, str], ...]
+    keys_from_ci: tuple[str, ...]
+    lacks_objects: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,7 +20,14 @@ def list_contents(application: ApplicationObjects, mask: Mask) -> Iterator[Sourc
 
         objects = (*(obj.object_key for obj in render.objects), *filter(None, [release]))
         charts = ((mask(name), mask(version)) for name, version in _find_charts(render).items())
-        yield SourceContents(release and release.masked(mask), objects, tuple(charts))
+        keys = {key for chart in render.charts for key in chart.missing_keys}
+        yield SourceContents(
+            release and release.masked(mask),
+            objects,
+            tuple(charts),
+            keys_from_ci=tuple(sorted(map(mask, keys))),
+            lacks_objects=render.lacks_objects,
+        )
 
 
 def _find_charts(render: Render) -> dict[str, str]:
