@@ -20,12 +20,13 @@ def run_json(shop: Shop, *arguments: str) -> Any:
 def test_random_values_and_those_from_ci_never_count_as_equal(shop: Shop) -> None:
     secret = make("v1/Secret", "db", stringData={"url": "db://{{ randAlphaNum 16 }}@host x"})
     web = workload(container={"image": "web:{{ .Values.tag }}"})
+    step = {"run": "helm upgrade --install web ./web --set tag=$TAG"}
     files = {
         **CHART,
         "foretell.yaml": LIST % "web",
         "web/values.yaml": "tag: v1",
         "web/templates/all.yaml": join([secret, web]),
-        "deploy.sh": "helm upgrade --install web web --set tag=$TAG",
+        ".github/workflows/deploy.yml": json.dumps({"jobs": {"deploy": {"steps": [step]}}}),
     }
     shop.propose(files, {})
 

@@ -10,6 +10,7 @@ import pytest
 from foretell.cli.app import run
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
 from tests.support.kubernetes.findings import join, make, workload
 from tests.support.kubernetes.gitops import CANARY
@@ -65,13 +66,15 @@ def list_findings(result: Run) -> list[str]:
     return [f"{one['severity']} {one['check']}: {one['message']}" for one in findings]
 
 
-async def test_only_the_trunks_export_judges_and_only_its_own_cluster(shop: Shop) -> None:
+async def test_only_the_trunks_export_judges_and_only_its_own_cluster(
+    shop: Shop, database: str
+) -> None:
     edits: Files = {
         **make_files(exports={}),
         **dict.fromkeys(("k8s/prod/web.yaml", "k8s/dev/web.yaml"), write_web("3Gi")),
     }
     live = make("v1/ConfigMap", "other", IN_SHOP, data={"a": CANARY})
-    result = await shop.plan(make_files(LIMIT, live), edits)
+    result = await plan_in_both(shop, database, shop.propose(make_files(LIMIT, live), edits))
 
     (finding,) = list_findings(result)
     assert finding.startswith("fails refused-pods")

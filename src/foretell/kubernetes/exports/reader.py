@@ -32,7 +32,7 @@ _BETWEEN_JSON_DOCUMENTS = re.compile(r"\n\}\s*+(?=\{)")
 _YAML_SEPARATOR = re.compile(r"\n---[^\n]*+")
 _YAML_START = re.compile(r"(?m)^apiVersion:")
 _YAML_ITEMS = re.compile(
-    r"(?m)^items:\n(?P<items>(?P<indent> *+)- .*+\n(?:(?:- .*+|[ #].*+)?\n)*+)"
+    r"(?m)^items:\n(?P<items>(?P<indent> *+)- .*+\n(?:(?:- .*+|[ \t#].*+)?\n)*+)"
 )
 _YAML_VERSIONS = re.compile(r"(?m)^  versions:\n(?:(?:  [ -].*+)?\n)*+")
 """The schemas of a CRD."""
