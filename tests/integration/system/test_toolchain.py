@@ -41,6 +41,7 @@ from foretell.system.toolchain import (
     read_pins,
 )
 from tests.support.cache_damage import DAMAGES, damage_files
+from tests.support.waiting import TIMEOUT
 
 CANARY = "c4n4ry-t0ken"
 TAR = shutil.which("tar") or "tar"
@@ -152,6 +153,23 @@ async def test_a_missing_tool_is_downloaded_once(
     before, after = capsys.readouterr().err.splitlines()
     assert before.rstrip("0123456789") == "Downloading kustomize 1.2.3 from 127.0.0.1:"
     assert after == f"Downloaded 0.0 MB to {path}"
+
+
+async def test_a_download_does_not_wait_for_that_of_another_tool(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    both_started = asyncio.Barrier(2)
+    started = []
+
+    async def download(_: Toolchain, tool: object, *__: object) -> None:
+        started.append(tool)
+        await both_started.wait()
+
+    monkeypatch.setattr(Toolchain, "_download", download)
+    toolchain = Toolchain(Settings(cache_dir=tmp_path))
+    async with asyncio.timeout(TIMEOUT):
+        await asyncio.gather(toolchain.find_pinned(ETCD), toolchain.find_pinned(HELM))
+    assert started == [ETCD, HELM]
 
 
 @pytest.mark.parametrize("damage", DAMAGES)
