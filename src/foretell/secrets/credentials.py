@@ -62,6 +62,11 @@ _URL_USER = re.compile(
 )
 # `://user:pass/word@host`, but not a port and a path, as in `://host:8080/a@b`.
 _UNESCAPED_PASSWORD = re.compile(r"://([^\s/:@]{0,256}:(?!\d{1,5}(?:[/\s]|$))[^\s@]{1,512})@")
+# `user:password@example.com/web`, but not `user:me@example.com` or `git::git@example.com/web`.
+_PASSWORD_WITHOUT_SCHEME = re.compile(
+    r"""(?<![^\s"'=])[\w.+$-]{1,256}+:(?![:/])([^\s"'@]{1,512}+)"""
+    r"@(?:[a-z\d-]{1,63}+\.){1,9}+[a-z]{2,63}+(?::\d{1,5}+)?/"
+)
 # Schemes in which the user name may be a token: `https` or `git+ssh`, but not `postgres`.
 _TOKEN_URL_SCHEME = re.compile(r"(?i:https?|(?:git|ssh)\+\w+|git)")
 # `$PASSWORD`, `${password}`, `$(PASSWORD)` or `***`, but not `$ecret`.
@@ -93,6 +98,9 @@ def find_credentials(text: str, names: SecretNames) -> Iterator[Span]:
     # This runs on nearly every string of a plan, so cheap substring checks guard the patterns.
     if "://" in text and "@" in text:
         yield from _find_url_passwords(text)
+    if "@" in text and "/" in text:
+        matches = _PASSWORD_WITHOUT_SCHEME.finditer(text)
+        yield from (one.span(1) for one in matches if not _PASSWORD_REFERENCE.fullmatch(one[1]))
     if "=" in text and ("?" in text or "&" in text):
         yield from _find_query_credentials(text, names)
 

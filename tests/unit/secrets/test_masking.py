@@ -474,6 +474,8 @@ def test_identifiers_of_a_cloud_are_not_masked_elsewhere(text: str) -> None:
         ),
         ("https://abc123@host/x", "https://***@host/x"),
         ("dsn=postgres://u:s3@h/db", "dsn=postgres://u:***@h/db"),
+        ("bot:s3@registry.example.com/web:1", "bot:***@registry.example.com/web:1"),
+        ("bot:${TOKEN}@example.com/web", "bot:${TOKEN}@example.com/web"),
         ("Authorization: Bearer abc.def", "Authorization: ***"),
         ('{"authorization": "Basic dTpw"}', '{"authorization": "***"}'),
         ("GET /o?X-Amz-Signature=abc&part=1", "GET /o?X-Amz-Signature=***&part=1"),

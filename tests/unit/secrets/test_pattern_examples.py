@@ -380,6 +380,16 @@ EXAMPLES = {
     "credentials._URL_USER": search(
         ["postgres://«u:s3»@h/db", "https://«abc»@host"], ["https://host/a@b"]
     ),
+    "credentials._PASSWORD_WITHOUT_SCHEME": search(
+        ["bot:«s3/x»@registry.example.com:5000/web:1", "--from=bot:«s3»@example.com/web"],
+        [
+            "user:me@example.com",
+            "git::git@example.com/web",
+            "shop/roles/viewer/user:me@example.com/title",
+            "example.com/web:1.0@sha256:ab",
+            "npm:left-pad@1.2.3/index",
+        ],
+    ),
     "credentials._UNESCAPED_PASSWORD": search(["://«user:pass/word»@host"], ["://host:8080/a@b"]),
     "credentials._TOKEN_URL_SCHEME": fullmatch(["https", "git+ssh", "GIT"], ["postgres", "ssh"]),
     "credentials._PASSWORD_REFERENCE": fullmatch(
