@@ -22,7 +22,12 @@ _RBAC = "rbac.authorization.k8s.io"
 _ADMISSION = "admissionregistration.k8s.io"
 
 
-def _choose_pull_policy(container: KubeObject) -> str:
+def choose_pull_policy(container: KubeObject) -> str:
+    """Return the default, which is `Always` for the tag `latest`, even if it's implied.
+
+    >>> [choose_pull_policy({"image": image}) for image in ("registry:5000/web", "web@sha256:1")]
+    ['Always', 'IfNotPresent']
+    """
     reference, _, digest = str(container.get("image")).partition("@")
     tag = reference.rpartition("/")[2].partition(":")[2]
     return "Always" if tag == "latest" or not (tag or digest) else "IfNotPresent"
@@ -44,7 +49,7 @@ _PROBE = _HANDLER | {
 _FIELD_SOURCE = {"fieldRef": {"apiVersion": "v1"}, "resourceFieldRef": {"divisor": "0"}}
 _CONTAINER = {
     "env": {"value": "", "valueFrom": _FIELD_SOURCE},
-    "imagePullPolicy": _choose_pull_policy,
+    "imagePullPolicy": choose_pull_policy,
     "lifecycle": {"postStart": _HANDLER, "preStop": _HANDLER},
     "ports": _PORTS,
     "resources": {},

@@ -12,6 +12,7 @@ approximated: for example, every PVC is assumed to be bound. Unlike the server, 
 
 from typing import Any
 
+from foretell.kubernetes.objects.defaults import choose_pull_policy
 from foretell.kubernetes.objects.empty_fields import MAP_FIELDS, remove_empty_fields
 from foretell.kubernetes.objects.identity import GroupKind, KubeObject
 from foretell.kubernetes.objects.quantities import parse_quantity
@@ -255,20 +256,10 @@ def remove_defaults(value: Any, parent_key: str = "") -> Any:
         return value
 
     defaults = _NESTED_DEFAULTS | _NESTED_DEFAULTS_BY_PARENT.get(parent_key, {})
-    if isinstance(image := value.get("image"), str):
-        defaults["imagePullPolicy"] = _choose_default_pull_policy(image)
+    if isinstance(value.get("image"), str):
+        defaults["imagePullPolicy"] = choose_pull_policy(value)
     return {
         key: remove_defaults(item, key)
         for key, item in value.items()
         if key not in defaults or item != defaults[key]
     }
-
-
-def _choose_default_pull_policy(image: str) -> str:
-    """Mirrors `SetDefaults_Container` in pkg/apis/core/v1/defaults.go."""
-    name_and_tag = image.split("/")[-1].split("@")[0]
-    _, _, tag = name_and_tag.partition(":")
-    has_digest = "@" in image
-    if not tag and not has_digest:
-        tag = "latest"
-    return "Always" if tag == "latest" else "IfNotPresent"

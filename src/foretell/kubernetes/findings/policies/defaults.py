@@ -10,6 +10,7 @@ from typing import Any
 
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers
+from foretell.kubernetes.objects.defaults import choose_pull_policy
 from foretell.kubernetes.objects.identity import CRD, GroupKind, KubeObject, read_group_kind
 from foretell.text.nested import find_by_pointer, find_maps, get_at, get_field, get_map, get_maps
 
@@ -132,7 +133,7 @@ def _fill_pod(pod: KubeObject, *, is_template: bool) -> None:
     _fill(pod, _POD_TEMPLATE)
     for _, container in list_containers(pod):
         _fill(container, _CONTAINER)
-        container.setdefault("imagePullPolicy", _choose_pull_policy(str(container.get("image"))))
+        container.setdefault("imagePullPolicy", choose_pull_policy(container))
         resources = get_map(container, "resources")
         limits = get_map(resources, "limits")
         requests = get_map(resources, "requests")
@@ -153,17 +154,6 @@ def _fill(value: object, defaults: _Defaults) -> None:
             section = get_at(value, path)
             if isinstance(section, dict):
                 section.update(_copy_without_nulls(fields) | section)
-
-
-def _choose_pull_policy(image: str) -> str:
-    """Return the default, which is `Always` for the tag `latest`, even if it's implied.
-
-    >>> _choose_pull_policy("registry:5000/web"), _choose_pull_policy("web@sha256:1")
-    ('Always', 'IfNotPresent')
-    """
-    name, _, digest = image.rpartition("/")[2].partition("@")
-    _, _, tag = name.partition(":")
-    return "Always" if tag == "latest" or not (tag or digest) else "IfNotPresent"
 
 
 def _copy_without_nulls(value: Any) -> Any:
