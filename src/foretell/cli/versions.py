@@ -52,7 +52,8 @@ def versions(
     Exit codes: 1 for an error, otherwise 0.
     """
     options = LocalPlanOptions.for_revision(file, revision, name)
-    table = make_version_table(run_locally(partial(render_locations, options, ())))
+    rendered = run_locally(partial(render_locations, options, ()))
+    table = make_version_table(rendered, rendered.make_secrets())
 
     match output:
         case VersionsOutput.JSON:

@@ -91,7 +91,7 @@ def compare_locations(
             is_uncertain = may_lack(other_side.applications, group.application)
             (uncertain if is_uncertain else one_sided).append(group)
 
-    table = make_version_table(rendered)
+    table = make_version_table(rendered, secrets)
     in_both = old.applications.keys() & new.applications.keys()
     rows = [row for row in table.rows if row.application in in_both and row.differs is not False]
     return EnvironmentComparison(

@@ -18,7 +18,7 @@ from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 from foretell.model.environments import ListedVersion, VersionRow, VersionTable
 from foretell.model.results.change import DEPLOYER_KINDS
 from foretell.prose import Mask
-from foretell.secrets.masking import MASK
+from foretell.secrets.masking import MASK, Secrets
 from foretell.text.nested import find_maps, get_field, get_maps
 
 type _Kind = Literal["chart", "image"]
@@ -34,9 +34,9 @@ class _Use(NamedTuple):
     version: str
 
 
-def make_version_table(rendered: RenderedLocations) -> VersionTable:
+def make_version_table(rendered: RenderedLocations, secrets: Secrets) -> VersionTable:
     """Return a row for each chart and image of each application, sorted."""
-    mask = rendered.make_secrets().mask_title
+    mask = secrets.mask_title
     applications = {location: rendered.group(location) for location in rendered.locations}
     uses: dict[tuple[str, _Kind, str], dict[Location, list[_Use]]] = defaultdict(dict)
     for location, by_name in applications.items():
