@@ -31,6 +31,7 @@ _DATA_FIELDS = ("data", "stringData")
 def may_define_secret(content: bytes) -> bool:
     """Quickly check whether a file may have a Secret, its generator or a patch for one."""
     text = decode_for_search(content)
+    # Each match has this substring, which is much faster to search for.
     return "ecret" in text and _DEFINES_SECRET.search(text) is not None
 
 

@@ -25,8 +25,8 @@ class SourceAccess(Frozen):
         is_listed: The target is in `discovery.apps`, which also states this repository's URLs.
         base: The revision before the pull request, if there is one. Only the URLs that its files
             name get this machine's credentials.
-        allows_placeholders: A chart may get them for missing values, because its render is only
-            compared with another one.
+        allows_placeholders: A placeholder may stand for a chart's missing value, because the render
+            is only compared with another one.
         own_chart: A chart that the agent's config names. It needs no entry in `allowed_sources`.
     """
 

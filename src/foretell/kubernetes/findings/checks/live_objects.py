@@ -238,9 +238,8 @@ class _Update:
 
     def _removes_additions(self, manager: FieldManager, field: OwnedField) -> bool:
         """Before it applies an object, Flux takes over the fields of kubectl."""
-        if self._rules.tool is not DeployTool.FLUX or field.steps[-1] in [
-            *LAST_APPLIED_ANNOTATIONS
-        ]:
+        is_last_applied = any(field.steps[-1] == key for key in LAST_APPLIED_ANNOTATIONS)
+        if self._rules.tool is not DeployTool.FLUX or is_last_applied:
             return False
         policies = (
             get_map(version, "metadata", section).get(f"{DeployTool.FLUX}/ssa")

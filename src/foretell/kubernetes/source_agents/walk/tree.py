@@ -112,7 +112,7 @@ class Tree:
         finder: None if the changed files are unknown.
         roots: The sources that the target's config names.
         nodes: Level by level, starting with those of the roots.
-        dropped: The other children of replaced nodes. They're only kept to read them just once.
+        dropped: Children of replaced nodes that aren't followed. Keeping them saves a second read.
     """
 
     side: WalkSide
